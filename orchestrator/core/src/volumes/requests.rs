@@ -241,7 +241,8 @@ fn companions(state: &State, copy: &Volume, target: NodeId) -> Vec<VolumeName> {
                     .any(|it| volume.claims.iter().filter_map(stack_of).any(|own| own == it))
         });
         let inner = super::inner_copies(state, std::slice::from_ref(&volume.name), copy.node);
-        open.extend(outer.chain(inner).filter(|it| names.insert(it.name.clone())));
+        let all = outer.chain(inner).chain(unclaimed_beside(state, volume));
+        open.extend(all.filter(|it| names.insert(it.name.clone())));
         for claim in &volume.claims {
             let service = state.service_named(&claim.service);
             let claims = match service.and_then(|it| Some((it, it.templates.get(&it.template)?))) {
@@ -263,6 +264,26 @@ fn companions(state: &State, copy: &Volume, target: NodeId) -> Vec<VolumeName> {
         }
     }
     Vec::from_iter(names)
+}
+
+/// The other data on its node that services would mount with a copy which no replica has claimed yet,
+/// as after its host has joined anew.
+fn unclaimed_beside<'a>(state: &'a State, copy: &Volume) -> Vec<&'a Volume> {
+    let is_unclaimed = |it: &Volume| it.is_spare() && it.claims.is_empty();
+    let Some(found) = copy.generation.as_ref().filter(|_| is_unclaimed(copy)) else {
+        return Vec::new();
+    };
+    let (slot, host) = (Slot::Replica(found.writer.owner.slot), location::host_of(state, copy));
+    let mounted = state.services_mounting(&copy.name).into_iter().filter_map(|(service, _)| {
+        Some(super::mounts::of(
+            service,
+            service.templates.get(&service.template)?,
+            slot,
+            Some(&host),
+        ))
+    });
+    let beside = mounted.flatten().filter_map(|it| state.volume(&it.name, copy.node));
+    beside.map(AsRef::as_ref).filter(|it| it.generation.is_some() && is_unclaimed(it)).collect()
 }
 
 /// The replicas that a service, `SERVICE.SLOT` or a volume stands for.

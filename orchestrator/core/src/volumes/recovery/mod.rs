@@ -161,12 +161,10 @@ pub fn plan(
                 it.node != node.id || it.content != VolumeContent::Data || is_outdated(it)
             })
     };
+    check_old_copies(state, target, snapshot)
+        .map_err(|why| format!("{replica} was not restored: {why}"))?;
     let is_repeated =
         backup.restored.get(&replica.to_string()).is_some_and(|it| it.id == snapshot.id);
-    if !is_repeated {
-        check_old_copies(state, target, snapshot)
-            .map_err(|why| format!("{replica} was not restored: {why}"))?;
-    }
     let is_renamed = is_repeated && !target.volumes.iter().any(|it| includes(snapshot, it));
     let from = Some(snapshot.subject.clone()).filter(|it| *it != replica.to_string() || is_renamed);
     let request = VolumeRestoreRequest { from: from.unwrap_or_default(), ..Default::default() };

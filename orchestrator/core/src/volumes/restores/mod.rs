@@ -35,12 +35,14 @@ pub fn to_restore(
     snapshot: &BackupSnapshot,
     request: &VolumeRestoreRequest,
 ) -> Result<OperationSpec, Refusal> {
+    let is_own = request.from.is_empty()
+        || target.is_some_and(|it| it.replica.to_string() == snapshot.subject);
+    let is_unchosen = request.snapshot.is_empty() && is_own;
     // Whoever has the data at hand may want to go forward again.
     let lost = target.filter(|it| it.node.is_none_or(|node| !is_ready(state, node)));
     let restored = lost.and_then(|it| it.data_record(state)?.restored.as_ref());
     if let Some(it) = restored.filter(|it| it.id != snapshot.id && snapshot.time.0 < it.at)
-        && request.snapshot.is_empty()
-        && request.from.is_empty()
+        && is_unchosen
     {
         return Err(Refusal::Conflict(format!(
             "it has gone back to snapshot {0:.8} since its last backup, so choose one. For that: `--snapshot {0:.8}`. For its newest: `--snapshot {1:.8}`",
@@ -54,12 +56,8 @@ pub fn to_restore(
         request.node.extend(node.map(|it| it.to_string()));
     }
     let request = &request;
-    let is_unchosen =
-        request.snapshot.is_empty() && request.from.is_empty() && request.rehearsal.is_none();
-    if let Some(target) = target.filter(|_| is_unchosen) {
-        if restored.is_none_or(|it| it.id != snapshot.id) {
-            check_old_copies(state, target, snapshot).map_err(Refusal::Conflict)?;
-        }
+    if let Some(target) = target.filter(|_| is_unchosen && request.rehearsal.is_none()) {
+        check_old_copies(state, target, snapshot).map_err(Refusal::Conflict)?;
         check_rivals(state, target)?;
         let part = lost_part(state, target);
         check_other_writers(state, part.as_ref().map_or(target, |it| &it.0))?;

@@ -265,3 +265,46 @@ fn recovery_starts_nothing_on_a_place_that_was_wiped_before_the_backup() {
     list(&mut world, &[("w1", Some(begun(1, 2)))]);
     assert_eq!(world.running("db"), "1 running w1");
 }
+
+#[test]
+fn move_keeps_the_volumes_together_that_a_service_has_yet_to_claim() {
+    let mut world = cluster();
+    let mounts = [volume(false), json!({"Type": "volume", "Source": "wal", "Target": "/wal"})];
+    let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": mounts}});
+    let mode = json!({"Replicated": {"Replicas": 0}});
+    world.create(&json!({"Name": "db", "Mode": mode, "TaskTemplate": task}).to_string());
+    let found = ["data", "wal", "other"].map(|it| ("w1", it, Data, Some(begun(1, 2))));
+    list_all(&mut world, &found);
+    let request =
+        model::api::MoveRequest { name: "data".into(), to: "w2".into(), ..Default::default() };
+    let spec = requests::to_move(&world.state, &request).expect("admitted").expect("a move");
+    assert_eq!(spec.volumes, [name(), VolumeName("wal".into())]);
+}
+
+#[test]
+fn snapshot_that_was_restored_before_passes_over_no_later_copy() {
+    let own = moved(moved(begun(1, 2)));
+    let old = retired(Generation { ancestors: own.ancestors[..1].into(), ..own.clone() });
+    let mut saved = Backup { cluster_id: "lost".into(), ..backup::take(&database(|_| own).state) };
+    let at = saved.created_at.0;
+    let record = model::object::RestoredSnapshot { id: snapshot().id, at, volumes: vec![name()] };
+    saved.restored.insert("db.1".into(), record);
+    let world = recovered(&saved, &[("w2", Some(old))]);
+    let refusal = plan(&world, &saved, begun(1, 2)).expect_err("w2 has later writes");
+    assert!(refusal.contains("w2 still has a copy"), "{refusal}");
+
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let generations = [(name().0, begun(1, 2).of_snapshot())].into();
+    let snapshot = BackupSnapshot { generations, ..snapshot() };
+    for from in ["", "db"] {
+        let request = model::api::VolumeRestoreRequest { from: from.into(), ..Default::default() };
+        let spec = volumes::restores::to_restore(
+            &world.state,
+            targets.first(),
+            "vault",
+            &snapshot,
+            &request,
+        );
+        assert!(spec.is_err_and(|it| it.to_string().contains("w2 still has a copy")), "{from}");
+    }
+}
