@@ -3,6 +3,7 @@
 use model::api::{BackupSnapshot, MoveRequest, OperationStatus, VolumeRestoreRequest};
 use model::object::{BackupOptions, OperationPhase, OperationSpec};
 use orchestrator_core::State;
+use orchestrator_core::admission::Refusal;
 use orchestrator_core::command::VolumeChange;
 use orchestrator_core::volumes::backups::BackupTarget;
 use orchestrator_core::volumes::operations::blockers;
@@ -209,6 +210,11 @@ pub(super) async fn restore(api: Api, JsonBody(wish): JsonBody<VolumeRestoreRequ
     }
     let (repository, _) = all.iter().find(|(_, it)| it == snapshot).expect("it is one of them");
     let spec = restores::to_restore(&state, target, repository, snapshot, &wish)?;
+    if let Some(target) = target.filter(|_| wish.snapshot.is_empty() && wish.rehearsal.is_none()) {
+        let all = all.iter().map(|(_, it)| it);
+        restores::check_later_snapshots(&state, target, &spec.volumes, snapshot, all)
+            .map_err(Refusal::Conflict)?;
+    }
     let own = target.iter().filter(|_| wish.rehearsal.is_none()).flat_map(|it| &it.volumes);
     let skipped = Vec::from_iter(own.filter(|it| !spec.volumes.contains(it)).map(|it| &*it.0));
     let mut begun = begin_all(&api, vec![spec], false).await?;

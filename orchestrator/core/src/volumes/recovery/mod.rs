@@ -32,7 +32,7 @@ use crate::refusal::Refusal;
 use crate::volumes::backups::{BackupTarget, compare_first, targets};
 use crate::volumes::operations::jobs::destinations;
 use crate::volumes::restores::{
-    check_old_copies, last_snapshot, newest_snapshot, to_restore_among,
+    check_later_snapshots, check_old_copies, last_snapshot, newest_snapshot, to_restore_among,
 };
 use crate::volumes::{generations, mounts};
 
@@ -162,6 +162,7 @@ pub fn plan(
             })
     };
     check_old_copies(state, target, snapshot)
+        .and_then(|()| check_later_snapshots(state, target, &target.volumes, snapshot, snapshots))
         .map_err(|why| format!("{replica} was not restored: {why}"))?;
     let is_repeated =
         backup.restored.get(&replica.to_string()).is_some_and(|it| it.id == snapshot.id);

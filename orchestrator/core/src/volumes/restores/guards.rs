@@ -2,6 +2,7 @@
 
 use model::api::BackupSnapshot;
 use model::object::{Volume, VolumeContent};
+use model::storage::VolumeName;
 
 use crate::refusal::Refusal;
 use crate::volumes::backups::{BackupTarget, target_of};
@@ -49,6 +50,43 @@ pub(crate) fn check_old_copies(
         commands.join(", "),
         target.replica,
         snapshot.id
+    ))
+}
+
+/// Keeps a restore of lost `volumes` from passing over a snapshot that another service has made of
+/// one. The cluster may have no record of that, because the service is stopped or gone.
+///
+/// # Errors
+/// If one among `all` is later, and has the same data.
+pub fn check_later_snapshots<'a>(
+    state: &State,
+    target: &BackupTarget<'_>,
+    volumes: &[VolumeName],
+    snapshot: &BackupSnapshot,
+    all: impl IntoIterator<Item = &'a BackupSnapshot>,
+) -> Result<(), String> {
+    let is_lost = |name: &VolumeName| {
+        let own = target.node.and_then(|it| state.volume(name, it));
+        own.is_none_or(|it| !is_at_hand(state, it))
+    };
+    let others = all.into_iter().filter(|it| {
+        it.subject != snapshot.subject && it.time.0 > snapshot.time.0 && it.state.is_good()
+    });
+    let later = others.filter_map(|other| {
+        let name = volumes.iter().find(|name| {
+            let both = other.generations.get(&name.0).zip(snapshot.generations.get(&name.0));
+            is_lost(name) && both.is_some_and(|(later, saved)| later.includes(saved))
+        })?;
+        Some((other, name))
+    });
+    let Some((other, name)) = later.max_by_key(|it| it.0.time.0) else { return Ok(()) };
+    Err(format!(
+        "{1} has a later snapshot of {name}, of {2}. First restore all volumes: `swarmctl volume restore {0} --snapshot {3:.8}`. Then, for the later data: `swarmctl volume restore {0} --from {1} --snapshot {4:.8}`",
+        target.replica,
+        other.subject,
+        other.time.for_people(),
+        snapshot.id,
+        other.id
     ))
 }
 

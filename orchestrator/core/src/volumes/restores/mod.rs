@@ -7,6 +7,7 @@ mod snapshots;
 use std::collections::BTreeMap;
 
 use contents::{has_new_names, replaced, saved_volumes};
+pub use guards::check_later_snapshots;
 pub(crate) use guards::{check_old_copies, is_at_hand};
 use guards::{check_other_writers, check_rivals};
 use model::NodeId;
@@ -56,8 +57,11 @@ pub fn to_restore(
         request.node.extend(node.map(|it| it.to_string()));
     }
     let request = &request;
-    if let Some(target) = target.filter(|_| is_unchosen && request.rehearsal.is_none()) {
+    let guarded = target.filter(|_| request.snapshot.is_empty() && request.rehearsal.is_none());
+    if let Some(target) = guarded {
         check_old_copies(state, target, snapshot).map_err(Refusal::Conflict)?;
+    }
+    if let Some(target) = guarded.filter(|_| is_own) {
         check_rivals(state, target)?;
         let part = lost_part(state, target);
         check_other_writers(state, part.as_ref().map_or(target, |it| &it.0))?;

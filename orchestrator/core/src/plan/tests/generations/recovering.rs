@@ -295,8 +295,9 @@ fn snapshot_that_was_restored_before_passes_over_no_later_copy() {
 
     let targets = requests::targets(&world.state, "db").expect("a target");
     let generations = [(name().0, begun(1, 2).of_snapshot())].into();
-    let snapshot = BackupSnapshot { generations, ..snapshot() };
-    for from in ["", "db"] {
+    let own = BackupSnapshot { generations, ..snapshot() };
+    for (from, subject) in [("", "db.1"), ("db", "db.1"), ("former", "former.1")] {
+        let snapshot = BackupSnapshot { subject: subject.into(), ..own.clone() };
         let request = model::api::VolumeRestoreRequest { from: from.into(), ..Default::default() };
         let spec = volumes::restores::to_restore(
             &world.state,
@@ -306,5 +307,26 @@ fn snapshot_that_was_restored_before_passes_over_no_later_copy() {
             &request,
         );
         assert!(spec.is_err_and(|it| it.to_string().contains("w2 still has a copy")), "{from}");
+    }
+}
+
+#[test]
+fn recovery_passes_over_no_later_snapshot_that_another_service_has_made_of_the_data() {
+    let saved = lost_cluster();
+    let world = recovered(&saved, &[]);
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let of = |generation: Generation| BackupSnapshot {
+        generations: [(name().0, generation.of_snapshot())].into(),
+        time: saved.created_at,
+        ..snapshot()
+    };
+    for (data, later_by, is_named) in [(1, 1, true), (1, 0, false), (2, 1, false)] {
+        let time = Moment(saved.created_at.0 + Millis(later_by));
+        let other = BackupSnapshot { subject: "gone.1".into(), time, ..of(begun(data, 2)) };
+        let plan = recovery::plan(&world.state, &saved, &targets[0], &[of(begun(1, 2)), other]);
+        match plan {
+            Err(why) => assert!(is_named && why.contains("--from gone.1"), "{why}"),
+            Ok(plan) => assert!(!is_named && matches!(plan, DataPlan::Restore(_)), "{plan:?}"),
+        }
     }
 }
