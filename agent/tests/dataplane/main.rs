@@ -371,6 +371,23 @@ fn after_clearing_up_nothing_is_left() {
     }
 }
 
+/// Gives host 1 orders without any network.
+fn withdraw_network(world: &TestNetwork) {
+    let mut orders = world.orders_of(1);
+    orders.tasks.clear();
+    orders.services.clear();
+    orders.networks.clear();
+    orders.fence.revision.0 += 1;
+    let revision = orders.fence.revision;
+    world.hosts[&1].data_plane.apply(orders.into(), Vec::new());
+    world.wait_applied(revision);
+}
+
+fn has_bridge(world: &TestNetwork) -> bool {
+    let bridge = agent_core::net::overlay::bridge_name(hosts::NET);
+    world.output("h1", "ip", &["link"]).contains(&bridge)
+}
+
 #[test]
 fn a_network_that_has_left_the_orders_is_deleted_with_its_last_container() {
     if !possible() {
@@ -380,16 +397,7 @@ fn a_network_that_has_left_the_orders_is_deleted_with_its_last_container() {
     let _inside = runtime.enter();
     let mut world = TestNetwork::new(1);
     world.container(1, 11);
-    let mut orders = world.orders_of(1);
-    orders.tasks.clear();
-    orders.services.clear();
-    orders.networks.clear();
-    orders.fence.revision.0 += 1;
-    let revision = orders.fence.revision;
-    world.hosts[&1].data_plane.apply(orders.into(), Vec::new());
-    world.wait_applied(revision);
-    let bridge = agent_core::net::overlay::bridge_name(hosts::NET);
-    let has_bridge = |world: &TestNetwork| world.output("h1", "ip", &["link"]).contains(&bridge);
+    withdraw_network(&world);
     assert!(has_bridge(&world));
     world.unplug_containers(1);
     wait_until("the bridge is deleted", || !has_bridge(&world));
@@ -410,16 +418,8 @@ fn bridge_of_a_former_network_stays_while_the_engine_does_not_answer() {
     wait_until("the old process ends", || old.try_wait().expect("a child").is_some());
     world.container(1, 11);
     world.unplug_containers(1);
-    let mut orders = world.orders_of(1);
-    orders.tasks.clear();
-    orders.services.clear();
-    orders.networks.clear();
-    orders.fence.revision.0 += 1;
-    let revision = orders.fence.revision;
-    world.hosts[&1].data_plane.apply(orders.into(), Vec::new());
-    world.wait_applied(revision);
-    let bridge = agent_core::net::overlay::bridge_name(hosts::NET);
-    assert!(world.output("h1", "ip", &["link"]).contains(&bridge));
+    withdraw_network(&world);
+    assert!(has_bridge(&world));
 }
 
 /// The rules for routing tables of ours are there from the start, before any order.
