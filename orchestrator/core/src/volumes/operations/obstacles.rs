@@ -201,6 +201,7 @@ fn unplaceable(state: &State, spec: &OperationSpec, node: &Node) -> Vec<String> 
         }
         match objection {
             Some(Objection::Constraint) => Some(format!("the constraints of {name} exclude {host}; widen or remove them first (its tasks stay with their data anyway)")),
+            Some(Objection::NotActive) => Some(format!("{name} cannot run on {host}, which is paused or drained; first run `swarmctl node update --availability active {}`", volumes::advice::node_argument(state, node.id, host))),
             Some(objection) => Some(format!("{name} cannot run on {host}: {objection}")),
             None => (has_source && !volumes::may_run_on(&after, service, template, slot, node.id)).then(|| {
                 let required = volumes::location::of(&after, service, template, slot).required;
