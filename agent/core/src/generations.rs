@@ -3,6 +3,7 @@
 //! Managers may be restored from a backup, and files change without them. So a container starts
 //! only on the generation that the managers know of, or on one that descends from it.
 
+use model::lifecycle::Desired;
 use model::object::generation::{DataWriter, Generation, Timeline};
 use model::object::{Replica, Slot};
 use model::storage::VolumeName;
@@ -177,20 +178,35 @@ impl FoundCopy {
         Some(stamp)
     }
 
-    /// The time of the last mark, if changes since then would get another one now.
+    /// The stamp for data whose writer has stopped, which tells it from copies made while that ran.
     ///
+    /// A task that has ended by itself gets none: its disk may have been reset, with its orders.
+    #[must_use]
+    pub fn stopped(&self, order: &CopyOrder, desired: Option<Desired>) -> Option<Stamp> {
+        let is_ordered = desired.is_none_or(|it| it >= Desired::Shutdown);
+        let mut generation = self.markable(order).filter(|it| is_ordered && !it.is_unchanged())?;
+        // A copy may lack one mark, see `Generation::continues`.
+        generation.timeline.marks += 2;
+        Some(self.stamp_of(generation))
+    }
+
     /// Only the very generation that the managers know is marked. So one that went back in time
     /// does not catch up with what they expect.
+    fn markable(&self, order: &CopyOrder) -> Option<Generation> {
+        let CopyOrder::Keep { known: Some(known), .. } = order else { return None };
+        self.generation().filter(|it| !it.is_copied && !it.is_retired && it.timeline == *known)
+    }
+
+    /// The time of the last mark, if changes since then would get another one now.
     #[must_use]
     pub fn unmarked_since(&self, order: &CopyOrder) -> Option<Timestamp> {
-        let CopyOrder::Keep { known: Some(known), .. } = order else { return None };
-        let found = self.generation().filter(|it| !it.is_copied && !it.is_retired)?;
+        let found = self.markable(order)?;
         let last = self.stamp.as_ref()?.marked_at;
         // After the clock was set back, the times of files say nothing.
         let last = if last > self.now { Timestamp(0) } else { last };
         // Until its first mark, a directory may pass for configuration.
         let is_due = found.is_unchanged() || self.now.since(last) >= MIN_MARK_INTERVAL;
-        (found.timeline == *known && is_due).then_some(last)
+        is_due.then_some(last)
     }
 
     /// The stamp that counts changes of files. `has_changed` is `None` if that is unknown.
@@ -395,6 +411,21 @@ mod tests {
         let saved = Stamp { generation, directory: String::new(), ..stopped };
         let restored = found(Some(&saved), "b", 3).installed().expect("restored").generation;
         assert!(!restored.includes(&source.generation.of_snapshot()));
+    }
+
+    #[test]
+    fn copy_stands_in_for_stopped_data_only_if_it_was_made_after_the_stop() {
+        let first = start(&found(None, "a", 1), &keep(None, false)).expect("new data");
+        let stop = |it: &Stamp, known| later(it, 1).stopped(&keep(Some(known), false), None);
+        let running = mark(&first);
+        let stopped = stop(&running, &running).expect("marked");
+        let copy = |it| found(Some(it), "b", 2).generation().expect("copied");
+        assert!(!copy(&running).continues(&stopped.generation));
+        assert!(copy(&stopped).continues(&stopped.generation));
+        let order = keep(Some(&running), false);
+        assert_eq!(later(&running, 1).stopped(&order, Some(Desired::Running)), None);
+        assert_eq!(stop(&first, &first), None, "it may be configuration");
+        assert_eq!(stop(&running, &stopped), None, "it has gone back in time");
     }
 
     #[test]

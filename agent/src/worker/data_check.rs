@@ -147,8 +147,8 @@ async fn check(
     .await
 }
 
-/// Marks what has replaced the mounts of a container that has ended. The monitor may have missed it.
-pub(super) async fn mark_replacements(
+/// Marks the data of a container that has ended, or what has replaced it. The monitor may have missed that.
+pub(super) async fn mark_end(
     tools: &WorkerTools,
     orders: &Orders,
     task: Option<&TaskOrder>,
@@ -163,11 +163,16 @@ pub(super) async fn mark_replacements(
     let own = task.into_iter().flat_map(|it| it.spec.mounts()).filter(|it| !it.read_only);
     let names = BTreeSet::from_iter(mounted.chain(own.filter_map(data_disks::guarded_data)));
     let (host, end) = ((orders.cluster.id, orders.node.id), state.ended_at.unwrap_or_default());
+    let desired = task.map(|it| it.desired);
     for name in names {
         let Some(order) = orders.node.copies.get(&name).cloned() else { continue };
         let Some(path) = inventory::directory_of(&tools.engine, &name).await? else { continue };
+        let mark = move || {
+            mark_stale(&path, &order, host, Some(end));
+            generations::update(&path, |found| found.stopped(&order, desired))
+        };
         // A disk that hangs must not keep the end from being reported.
-        let _ = on_thread(&name, move || mark_stale(&path, &order, host, Some(end))).await;
+        let _ = on_thread(&name, mark).await;
     }
     Ok(())
 }

@@ -161,7 +161,7 @@ async fn act(
             Ok(After::Inspected(engine.inspect(container).await?))
         }
         TaskStep::KeepData { container } => {
-            super::data_check::mark_replacements(tools, orders, order().ok(), container).await?;
+            super::data_check::mark_end(tools, orders, order().ok(), container).await?;
             sqlite_journals::keep(engine, container).await?;
             if let Ok(order) = order() {
                 SlotVolumes::of(engine, order).keep(container).await?;

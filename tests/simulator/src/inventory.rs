@@ -41,6 +41,19 @@ impl SimCluster {
         Ok(())
     }
 
+    /// What the agent does once the task's container has ended.
+    pub(super) fn mark_end(&mut self, host: usize, task: TaskId) {
+        let known = &mut self.hosts[host];
+        let Some(orders) = &known.orders else { return };
+        for name in known.engine.recipe(task).volumes {
+            let Some(order) = orders.node.copies.get(&VolumeName(name.clone())) else { continue };
+            let now = model::Timestamp(self.now.0 * CLOCK_RATE);
+            let found = FoundCopy { now, ..known.found_copy(&name, Id(0)) };
+            let stamp = found.stopped(order, orders.tasks.get(&task).map(|it| it.desired));
+            known.engine.stamps.extend(stamp.map(|it| (name, it)));
+        }
+    }
+
     /// Passes the host's inventory to its session, if the orders ask for it and it has changed.
     pub(super) fn scan_volumes(&mut self, host: usize) -> Result<(), Broken> {
         let known = &mut self.hosts[host];

@@ -114,6 +114,9 @@ impl SimCluster {
         if self.hosts[host].engine.refuses(task, step) {
             return StepFate::Refused;
         }
+        if matches!(step, TaskStep::KeepData { .. }) {
+            self.mark_end(host, task);
+        }
         if matches!(step, TaskStep::Start { .. })
             && let Err(obstacle) = self.check_data(host, task)
         {
