@@ -255,6 +255,9 @@ fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
     let places = Vec::from_iter(all.iter().map(describe)).join(" and ");
     let choices = String::from_iter(all.iter().filter(|it| is_there(state, it)).map(choice));
     let mut remedy = format!("Compare them.{choices} No file is deleted.");
+    if let Some(restore) = restore_advice(state, own).filter(|_| !is_there(state, own)) {
+        remedy.push_str(&format!(" {restore}"));
+    }
     if own.name.is_directory() && all.iter().all(|it| it.generation.is_none()) {
         remedy.insert_str(
             0,

@@ -1,5 +1,6 @@
 //! Placement by the generations that nodes find on their copies.
 
+mod given_up;
 mod recovering;
 mod replaced_directories;
 mod written_by_hand;

@@ -8,7 +8,7 @@ use model::object::generation::Generation;
 use model::object::{Volume, VolumeContent};
 
 use super::present::is_behind;
-use super::{check_gone, has_survived, is_lost};
+use super::{check_gone, has_survived, is_lost, saved_generations};
 use crate::State;
 use crate::volumes::generations::{check_choice, leaves_data, rivals};
 
@@ -43,8 +43,13 @@ pub(crate) fn heir<'a>(
             return false;
         };
         let is_free = copy.node == lost.node || has_survived(state, copy) && copy.claims.is_empty();
+        // The lost cluster has given a branch of its own up, or that would be the expected one.
+        let is_abandoned = |saved: &Generation| {
+            let mut former = saved_generations(backup, lost).chain([saved]);
+            found.timeline.runs > 0 && former.any(|it| it.writer.cluster == found.writer.cluster)
+        };
         // One that merely went back in time is no heir: its newer state may be put back.
-        let is_restored = saved.is_some_and(|it| found.includes(it))
+        let is_restored = saved.is_some_and(|it| found.includes(it) && !is_abandoned(it))
             && !expected.passes_through(found.timeline.id);
         let is_newest = is_restored
             || found.includes(expected) && snapshot.is_none_or(|it| !is_behind(backup, copy, it));

@@ -19,13 +19,13 @@ pub(crate) fn check_old_copies(
     snapshot: &BackupSnapshot,
 ) -> Result<(), String> {
     let newer = target.volumes.iter().filter_map(|name| {
-        let own = target.node.and_then(|it| state.volume(name, it));
         let saved = snapshot.generations.get(&name.0);
-        let saved = saved.filter(|_| own.is_none_or(|it| !is_at_hand(state, it)))?;
+        let saved = saved.filter(|_| is_lost(state, target, name, snapshot))?;
+        let own = target.node.and_then(|it| state.volume(name, it));
+        let last = own.and_then(|it| it.expected()).filter(|it| it.data == saved.data);
         let old = state.volumes_named(name).filter(|copy| {
             let Some(found) = &copy.generation else { return false };
             let is_left = if copy.superseded || copy.is_retired() {
-                let last = own.and_then(|it| it.expected());
                 last.is_none_or(|it| it.passes_through(found.timeline.id))
             } else {
                 copy.is_spare() && copy.claims.is_empty() && found.writer.owner == target.replica
@@ -65,17 +65,14 @@ pub fn check_later_snapshots<'a>(
     snapshot: &BackupSnapshot,
     all: impl IntoIterator<Item = &'a BackupSnapshot>,
 ) -> Result<(), String> {
-    let is_lost = |name: &VolumeName| {
-        let own = target.node.and_then(|it| state.volume(name, it));
-        own.is_none_or(|it| !is_at_hand(state, it))
-    };
     let others = all.into_iter().filter(|it| {
         it.subject != snapshot.subject && it.time.0 > snapshot.time.0 && it.state.is_good()
     });
     let later = others.filter_map(|other| {
         let name = volumes.iter().find(|name| {
             let both = other.generations.get(&name.0).zip(snapshot.generations.get(&name.0));
-            is_lost(name) && both.is_some_and(|(later, saved)| later.includes(saved))
+            is_lost(state, target, name, snapshot)
+                && both.is_some_and(|(later, saved)| later.includes(saved))
         })?;
         Some((other, name))
     });
@@ -105,20 +102,25 @@ pub(super) fn check_rivals(state: &State, target: &BackupTarget<'_>) -> Result<(
 }
 
 /// Keeps a shared volume that is lost, or was just restored, from the older of two services' backups.
-pub(super) fn check_other_writers(state: &State, target: &BackupTarget<'_>) -> Result<(), Refusal> {
+pub(super) fn check_other_writers(
+    state: &State,
+    target: &BackupTarget<'_>,
+    snapshot: &BackupSnapshot,
+) -> Result<(), Refusal> {
     let own = target.last_success(state);
     let copies = target.volumes.iter().filter_map(|it| state.volume(it, target.node?));
     for (copy, other) in copies.filter_map(|it| Some((it, target_of(state, it)?))) {
         let restored = other.data_record(state).and_then(|it| it.restored.as_ref());
-        let is_at_stake = !is_at_hand(state, copy) || restored.is_some_and(|it| Some(it.at) > own);
+        let is_lost = is_lost(state, target, &copy.name, snapshot);
+        let is_at_stake = is_lost || restored.is_some_and(|it| Some(it.at) > own);
         if other.replica.service != target.replica.service
             && other.last_success(state) > own
             && is_at_stake
         {
-            let first = if is_at_hand(state, copy) {
-                "It has been restored from that".to_owned()
-            } else {
+            let first = if is_lost {
                 format!("Restore that first: `swarmctl volume restore {}`", other.replica)
+            } else {
+                "It has been restored from that".to_owned()
             };
             return Err(Refusal::Conflict(format!(
                 "{} has a later backup of {}. {first}. To use that of {} all the same, add `--snapshot latest`",
@@ -127,6 +129,23 @@ pub(super) fn check_other_writers(state: &State, target: &BackupTarget<'_>) -> R
         }
     }
     Ok(())
+}
+
+/// Whether the data that the snapshot has of this volume is out of the target's reach. That includes
+/// a service which has begun anew, as after `volume forget`. Any other restore is a wish to go back.
+pub(super) fn is_lost(
+    state: &State,
+    target: &BackupTarget<'_>,
+    name: &VolumeName,
+    snapshot: &BackupSnapshot,
+) -> bool {
+    let own = target.node.and_then(|it| state.volume(name, it)).filter(|it| is_at_hand(state, it));
+    own.is_none_or(|own| {
+        let found = own.generation.as_ref().map(|it| it.data);
+        // An installed copy has no generation on record until its node has listed it.
+        own.content != VolumeContent::Unknown
+            && snapshot.generations.get(&name.0).is_some_and(|saved| Some(saved.data) != found)
+    })
 }
 
 pub(crate) fn is_at_hand(state: &State, copy: &Volume) -> bool {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use contents::{has_new_names, replaced, saved_volumes};
 pub use guards::check_later_snapshots;
 pub(crate) use guards::{check_old_copies, is_at_hand};
-use guards::{check_other_writers, check_rivals};
+use guards::{check_other_writers, check_rivals, is_lost};
 use model::NodeId;
 use model::api::{BackupSnapshot, VolumeRestoreRequest};
 use model::object::{Node, OperationKind, OperationSpec, Replica, Slot, Volume};
@@ -40,8 +40,9 @@ pub fn to_restore(
         || target.is_some_and(|it| it.replica.to_string() == snapshot.subject);
     let is_unchosen = request.snapshot.is_empty() && is_own;
     // Whoever has the data at hand may want to go forward again.
-    let lost = target.filter(|it| it.node.is_none_or(|node| !is_ready(state, node)));
-    let restored = lost.and_then(|it| it.data_record(state)?.restored.as_ref());
+    let lacking =
+        target.filter(|it| it.volumes.iter().any(|name| is_lost(state, it, name, snapshot)));
+    let restored = lacking.and_then(|it| it.data_record(state)?.restored.as_ref());
     if let Some(it) = restored.filter(|it| it.id != snapshot.id && snapshot.time.0 < it.at)
         && is_unchosen
     {
@@ -50,6 +51,7 @@ pub fn to_restore(
             it.id, snapshot.id
         )));
     }
+    let lost = target.filter(|it| it.node.is_none_or(|node| !is_ready(state, node)));
     let mut request = request.clone();
     if let Some(target) = lost.filter(|_| request.node.is_empty() && request.rehearsal.is_none()) {
         let node =
@@ -64,7 +66,7 @@ pub fn to_restore(
     if let Some(target) = guarded.filter(|_| is_own) {
         check_rivals(state, target)?;
         let part = lost_part(state, target);
-        check_other_writers(state, part.as_ref().map_or(target, |it| &it.0))?;
+        check_other_writers(state, part.as_ref().map_or(target, |it| &it.0), snapshot)?;
         if let Some((rest, beside)) = part {
             let node =
                 if request.node.is_empty() { beside.to_string() } else { request.node.clone() };
