@@ -12,7 +12,8 @@ from swarm import CLUSTER, HOSTS, SWARM, Failure, attempt, expect, form_swarm, g
 
 CREATE = f"{SWARM} service create -d --no-resolve-image --stop-grace-period 1s"
 BOX = "localhost/box:1"
-TAKEOVER = "swarmctl takeover --yes --timeout 45s"
+# These two have their node's id in a variable.
+TAKEOVER = "swarmctl takeover --yes --timeout 45s --accept volume:fussy,volume:impatient"
 
 
 def containers() -> dict[str, list[tuple[str, str]]]:
@@ -187,6 +188,25 @@ def impatient_app() -> None:
     inside("impatient", "true")
 
 
+def replicas_that_fail_at_first() -> dict[str, str]:
+    """More replicas than nodes, which the Swarm would shuffle. Returns the host of each one's volume."""
+    script = "[ ! -e /data/fail ] || { rm /data/fail; sleep 1; exit 1; }; exec sleep 9999"
+    run("m1", f"{CREATE} --name spread --replicas {len(HOSTS) + 2} --mount 'src=part{{{{.Task.Slot}}}},dst=/data' {BOX} sh -c '{script}'")
+    until("spread runs", lambda: len(hosts_of("spread")) == len(HOSTS) + 2)
+    return volumes_of("spread")
+
+
+def volumes_of(name: str) -> dict[str, str]:
+    return {get(host, SWARM, f"/containers/{it}/json")["Mounts"][0]["Name"]: host for host, it in containers()[name]}
+
+
+def replace_config_in_the_swarm() -> None:
+    run("m1", f"{SWARM} service update -d --no-resolve-image --config-rm conf shaky")
+    until("the config is free", lambda: not attempt("m1", f"{SWARM} config rm conf").returncode)
+    refused("--back", "shaky needs the config conf")
+    run("m1", f"echo text | {SWARM} config create conf -")
+
+
 def move_data_of_a_stopped_service() -> None:
     run("m1", "swarmctl scale archive=1; swarmctl exec archive touch /data/row; swarmctl scale archive=0")
     run("m1", "swarmctl node update --label-add archive=yes w1; swarmctl volume move archive w1")
@@ -207,8 +227,9 @@ def scenario(seed: int) -> None:
     inside("crowded", "echo before >/data/row")
     # It has no constraint, and fails once when it is told to.
     script = "[ ! -e /data/fail ] || { rm /data/fail; exit 1; }; exec sleep 9999"
-    run("m1", f"{CREATE} --name shaky --mount src=shaky,dst=/data {BOX} sh -c '{script}'")
+    run("m1", f"echo text | {SWARM} config create conf -; {CREATE} --name shaky --config conf --mount src=shaky,dst=/data {BOX} sh -c '{script}'")
     inside("shaky", "echo before >/data/row")
+    parts = replicas_that_fail_at_first() if seed % 2 else {}
     if has_paused:
         paused_update()
     else:
@@ -253,6 +274,8 @@ def scenario(seed: int) -> None:
         expect(attempt("m1", "swarmctl restart fussy").returncode, "a restart empties a taken-over volume")
     for it in databases:
         losses += it.change()
+    if seed % 2:
+        replace_config_in_the_swarm()
     for loss in losses:
         refused("--back", loss)
     if seed % 2 == 0:
@@ -260,7 +283,10 @@ def scenario(seed: int) -> None:
         refused("--back " + "".join(f" --accept {it}" for it in losses), "mounts /var/ready in the Swarm", code=1)
         run("w1", "mv /var/away /var/ready")
     inside("shaky", "touch /data/fail")
+    for volume, host in parts.items():
+        run(host, f"touch /var/lib/docker/volumes/{volume}/_data/fail")
     run("m1", f"{TAKEOVER} --back " + "".join(f" --accept {it}" for it in losses))
+    expect(not parts or volumes_of("spread") == parts, "a replica has returned apart from its data")
     for it in databases:
         it.write("returned")
     for name in ("crowded", "shaky"):

@@ -133,7 +133,7 @@ fn check_journals_fit(file: &Path) -> Result<()> {
     others.find(|it| fs::metadata(it).is_ok_and(|it| it.len() > 0)).map_or(Ok(()), |it| {
         let (file, journal) = (file.display(), it.display());
         Err(permanent(format!(
-            "{file} was changed or copied apart from its SQLite journal. If you have put another database there, remove {journal}. If the two belong together, run `touch -r {file} {journal}`"
+            "{file} was changed or copied apart from its SQLite journal. If it is another database, or anything has written to it without that journal, move {journal} away. Only if both were copied from one state, run `touch -r {file} {journal}`"
         )))
     })
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use model::api::{Backup, Service, Task};
+use model::object::Volume;
 use model::takeover;
 
 use super::api::{self, say, text, until};
@@ -12,7 +13,7 @@ use super::journal::{InSwarm, Member};
 use super::session::Session;
 use super::snapshot::{container_of, is_running, is_wanted, live, slots};
 use super::steps::Direction;
-use super::{containers, homes, specs};
+use super::{containers, homes, specs, strays};
 
 /// Removes services of the new cluster, and waits until their containers have ended.
 async fn remove_services(session: &Session, is_meant: impl Fn(&str) -> bool) -> anyhow::Result<()> {
@@ -56,34 +57,45 @@ pub async fn remove_added(session: &Session) -> anyhow::Result<()> {
     remove_services(session, |name| !returning.contains(&name)).await
 }
 
+/// The Swarm's nodes on which the service's slots have run, or have their data now.
+pub async fn current_homes(
+    session: &Session,
+    member: &Member,
+    records: &[Volume],
+) -> anyhow::Result<BTreeMap<u64, String>> {
+    let (journal, mut found) = (&session.journal, member.homes.clone());
+    let moved = api::service(&session.cluster, member.name()).await?;
+    if let Some(service) = moved.filter(|it| !specs::is_stopped(&it.spec)) {
+        let tasks = api::tasks(&session.cluster, &[&service.id]).await?;
+        let slots = slots(&tasks, &service.id).into_iter();
+        for (slot, task) in slots.filter(|(_, it)| container_of(it).is_some()) {
+            let host = journal.hosts.iter().find(|(_, it)| it.node.as_ref() == Some(&task.node_id));
+            // A node that only the new cluster's labels or constraints allow is no way back.
+            let host = host.filter(|(id, _)| {
+                homes::objection(journal, &session.snapshot, member, id).is_none()
+            });
+            found.extend(host.map(|(id, _)| (slot, id.clone())));
+        }
+    }
+    found.extend(homes::of_data(journal, member, records));
+    Ok(found)
+}
+
 pub async fn relocate(session: &mut Session, group: usize) -> anyhow::Result<()> {
     let records = session.cluster.get::<Backup>("/backup").await?.volumes;
-    let journal = session.journal.clone();
-    let hosts = &journal.hosts;
-    for member in &mut session.journal.groups[group].services {
+    let mut members = session.journal.groups[group].services.clone();
+    for member in &mut members {
         let old = api::service(&session.swarm, &member.id).await?;
         if old.is_some_and(|it| specs::is_stopped(&it.spec)) {
             member.in_swarm = InSwarm::Stopped;
         }
-        let moved = api::service(&session.cluster, member.name()).await?;
-        if let Some(service) = moved.filter(|it| !specs::is_stopped(&it.spec)) {
-            let tasks = api::tasks(&session.cluster, &[&service.id]).await?;
-            let slots = slots(&tasks, &service.id).into_iter();
-            for (slot, task) in slots.filter(|(_, it)| container_of(it).is_some()) {
-                let host = hosts.iter().find(|(_, it)| it.node.as_ref() == Some(&task.node_id));
-                // A node that only the new cluster's labels or constraints allow is no way back.
-                let host = host.filter(|(id, _)| {
-                    homes::objection(&journal, &session.snapshot, member, id).is_none()
-                });
-                member.homes.extend(host.map(|(id, _)| (slot, id.clone())));
-            }
-        }
-        member.homes.extend(homes::of_data(&journal, member, &records));
+        member.homes = current_homes(session, member, &records).await?;
         let before = member.homes.len();
-        member.homes.retain(|_, node| hosts.contains_key(node));
+        member.homes.retain(|_, node| session.journal.hosts.contains_key(node));
         // Swarm may have no other node for the tasks of one that was given up.
         member.running = member.running.saturating_sub(before - member.homes.len());
     }
+    session.journal.groups[group].services = members;
     containers::locate(session, group, Socket::Agent).await
 }
 
@@ -106,6 +118,7 @@ pub async fn start_in_swarm(session: &mut Session, group: usize) -> anyhow::Resu
     session.save()?;
     // As on the way here, the next step reports a failure.
     let _ = containers::connect(session, group, Socket::Engine).await;
+    strays::stop(session, group).await?;
     let group = &session.journal.groups[group];
     for member in group.members(InSwarm::Untouched) {
         unname_volumes(session, member).await?;
@@ -158,7 +171,11 @@ async fn place(session: &mut Session, members: &[Member]) -> anyhow::Result<()> 
     let mut rounds: BTreeMap<(u64, &str), Vec<&Member>> = BTreeMap::new();
     for member in members.iter().filter(|it| it.is_tied_to_nodes()) {
         let count = takeover::count(&member.returned(&salt)).unwrap_or(0);
-        for (slot, node) in member.homes.range(..=count) {
+        let now = api::service(&session.swarm, &member.id).await?;
+        let is_placed = now.is_some_and(|it| {
+            !specs::is_stopped(&it.spec) && takeover::count(&it.spec) == Some(count)
+        });
+        for (slot, node) in member.homes.range(..=count).filter(|_| !is_placed) {
             rounds.entry((*slot, node)).or_default().push(member);
         }
     }
@@ -238,10 +255,22 @@ async fn revive(session: &Session, group: usize) -> anyhow::Result<()> {
 }
 
 pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::Result<()> {
-    revive(session, group).await?;
-    session.await_tasks(Socket::Engine, group).await?;
+    let (swarm, journal) = (session.swarm.clone(), session.journal.clone());
+    let started = async {
+        revive(session, group).await?;
+        session.await_tasks(Socket::Engine, group).await?;
+        anyhow::Ok(strays::find(&swarm, &journal, group).await?.is_empty())
+    };
+    let is_in_place = tokio::select! {
+        outcome = started => outcome?,
+        () = strays::watch(&swarm, &journal, group) => false,
+    };
+    if !is_in_place {
+        session.journal.progress.repeat_return(group);
+        return Ok(());
+    }
     unpin(session, group).await?;
-    let (journal, mut strays) = (&session.journal, Vec::new());
+    let mut found = Vec::new();
     let tasks: Vec<Task> = session.swarm.get("/tasks").await?;
     let members = journal.groups[group].services.iter();
     for member in members.filter(|it| it.in_swarm == InSwarm::Returned || !it.claimed.is_empty()) {
@@ -251,24 +280,12 @@ pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::R
                 "  {name} mounts its anonymous volumes by name; the next `docker stack deploy` gives it empty ones"
             ));
         }
-        let spec = member.returned(&journal.salt);
-        let has_data =
-            spec.task_template.mounts().any(|it| it.is_writable_data() || it.is_local_volume());
-        let running = tasks.iter().filter(|it| it.service_id == member.id && is_running(it));
-        for task in running.filter(|_| has_data) {
-            if let Some(home) = member.homes.get(&task.slot).filter(|it| **it != task.node_id) {
-                strays.push(format!(
-                    "Swarm has restarted {name}.{} on {}, but its data is on {}; give it a constraint",
-                    task.slot,
-                    journal.host_name(&task.node_id),
-                    journal.host_name(home)
-                ));
-            }
-        }
+        let own = strays::of(&journal, member, &tasks).into_iter();
+        found.extend(own.map(|it| format!("{it}; give it a constraint")));
     }
     containers::connect(session, group, Socket::Engine).await?;
     let journal = &mut session.journal;
-    journal.strays.extend(strays);
+    journal.strays.extend(found);
     if journal.progress.direction == Direction::Forward {
         journal.groups[group].services.iter_mut().for_each(|it| it.settle(&journal.salt));
         journal.paused.clear();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::{Backup, Service, Task};
+use model::api::{Backup, OperationStatus, Service, Task};
 use model::spec::{EndpointSpec, Mount, Role, ServiceSpec};
 use model::takeover;
 
@@ -159,6 +159,17 @@ impl Findings {
                 );
                 self.lose("journal", member.name(), what);
             }
+        }
+    }
+
+    /// The place of that data would change after the way back has noted it.
+    pub fn moving_data(&mut self, operations: &[OperationStatus]) {
+        let active = operations.iter().filter(|it| !it.phase.is_final());
+        for it in active.filter(|it| matches!(&*it.kind, "move" | "restore" | "drain")) {
+            let (kind, id) = (&it.kind, it.id);
+            self.obstacles.push(format!(
+                "a {kind} is under way; `swarmctl volume wait {id}`, or `swarmctl volume cancel {id}`"
+            ));
         }
     }
 

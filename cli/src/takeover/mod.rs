@@ -18,16 +18,18 @@ mod link;
 mod membership;
 mod objects;
 mod plan;
+mod references;
 mod report;
 mod runner;
 mod session;
 mod snapshot;
 mod sources;
 mod specs;
-mod sqlite;
 mod steps;
+mod strays;
 #[cfg(test)]
 mod tests;
+mod unsaved;
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
@@ -254,6 +256,7 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
         accepted: args.accept.clone(),
         limit,
         pause_began: None,
+        stray_pause: Duration::ZERO,
     };
     let outcome = runner::run(&mut session, progress, is_new, !args.yes, args.keep_failed).await;
     session.journal.strays.iter().for_each(|it| api::say(it));
@@ -323,8 +326,11 @@ async fn review(
         Direction::Back => {
             let advice = "Power it off first: its tasks start elsewhere, without its volumes";
             found.absent_nodes(journal, swarm, advice);
+            found.obstacles.extend(references::refresh(journal, swarm));
             match cluster.get::<Backup>("/backup").await {
                 Ok(backup) => {
+                    let path = crate::wait::operation::PATH;
+                    found.moving_data(&cluster.get::<Vec<_>>(path).await?);
                     homes::refresh(journal, &backup.volumes);
                     found.left_in_cluster(journal, swarm, &backup);
                     found.obstacles.extend(groups::crossings(journal, &backup));

@@ -314,11 +314,22 @@ fn data(swarm: &Snapshot, service: &Service, found: &mut Findings) {
     {
         found.obstacles.push(format!("the slots of service {name} have gaps, so {{{{.Task.Slot}}}} would mean other data; `docker service scale {name}={last}`, and see that each task starts"));
     }
-    let hostname = spec.task_template.container_spec.as_ref().map_or("", |it| &it.hostname);
-    if [".Node.ID", ".Service.ID"].iter().any(|it| hostname.contains(it))
+    let container = spec.task_template.container_spec.iter();
+    let mut texts = container.flat_map(|it| it.env.iter().chain([&it.hostname]));
+    // The slot of a global service's task is its node's id.
+    let slot = takeover::count(spec).is_none().then_some(".Task.Slot");
+    let has_id = |text: &&String| {
+        text.contains("{{")
+            && [".Node.ID", ".Service.ID"].into_iter().chain(slot).any(|it| text.contains(it))
+    };
+    if let Some(text) = texts.find(has_id)
         && spec.task_template.mounts().any(Mount::is_writable_data)
     {
-        let what = "its host name has an id that changes, and programs such as RabbitMQ find their data by that name";
+        let variable = text.split_once('=').map(|it| format!("variable {}", it.0));
+        let what = format!(
+            "its {} has an id that changes, and programs such as RabbitMQ find their data by such a name",
+            variable.as_deref().unwrap_or("host name")
+        );
         found.lose("volume", name, what);
     }
     for mount in spec.task_template.mounts() {

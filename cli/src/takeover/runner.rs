@@ -4,9 +4,10 @@ use std::cell::Cell;
 
 use super::api::say;
 use super::findings::Findings;
+use super::journal::Member;
 use super::session::Session;
 use super::steps::{Direction, Progress, Step};
-use super::{back, forward, helpers, membership, objects, report, sources, sqlite};
+use super::{back, forward, helpers, membership, objects, report, sources, unsaved};
 use crate::signals;
 
 /// Runs `progress` to its end. A first signal lets a group that is down come up. One that this run has
@@ -59,6 +60,9 @@ pub async fn run(
                 (Err(error), Step::Start(it) | Step::AwaitStart(it))
                     if started == Some(it) && session.reaches_all_hosts().await =>
                 {
+                    check_retreat(session, it)
+                        .await
+                        .map_err(|why| anyhow::anyhow!("{error:#}\n{why:#}"))?;
                     say(&format!("  {error:#}\n  returning it to the Swarm"));
                     failure = Some(format!("{error:#}"));
                     session.journal.progress.retreat();
@@ -88,12 +92,25 @@ pub async fn run(
     outcome.map_err(|error| anyhow::anyhow!("{error:#}\n{advice}"))
 }
 
+/// A group returns by itself only if that loses nothing.
+async fn check_retreat(session: &Session, group: usize) -> anyhow::Result<()> {
+    let (journal, mut found) = (&session.journal, Findings::default());
+    found.sqlite_files(journal, &session.cluster.get("/backup").await?);
+    for name in journal.groups[group].services.iter().map(Member::name) {
+        anyhow::ensure!(
+            !found.is_lost("journal", name),
+            "The group stays in the new cluster, because the Swarm would not see the SQLite journal of {name}."
+        );
+    }
+    Ok(())
+}
+
 /// What the plan could not find, because only the hosts know.
 async fn ask_hosts(session: &Session, direction: Direction) -> anyhow::Result<Findings> {
     let mut found = Findings::default();
     match direction {
         Direction::Forward => {
-            found = sqlite::check(session).await?;
+            found = unsaved::check(session).await?;
             sources::check_paths(session, &mut found).await?;
             sources::check_copies(session, &mut found).await?;
         }

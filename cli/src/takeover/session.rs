@@ -46,6 +46,8 @@ pub struct Session {
     /// For each wait.
     pub limit: Duration,
     pub pause_began: Option<Instant>,
+    /// The last wait before a service with a stray replica was started again.
+    pub stray_pause: Duration,
 }
 
 impl Session {

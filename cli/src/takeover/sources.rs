@@ -1,10 +1,12 @@
 //! Asks the hosts for the sources of mounts, which the plan cannot see through the Swarm.
 
-use futures_util::future::try_join_all;
+use model::api::Backup;
 use model::spec::TaskSpec;
 use model::storage::directory;
+use model::takeover;
 
 use super::api::say;
+use super::back::current_homes;
 use super::findings::Findings;
 use super::homes::objection;
 use super::host::Request;
@@ -33,16 +35,31 @@ pub async fn check_paths(session: &Session, found: &mut Findings) -> anyhow::Res
 /// On the way back, the Swarm's specs may name paths that the new cluster's no longer do.
 pub async fn check_former_paths(session: &Session, found: &mut Findings) -> anyhow::Result<()> {
     let (journal, swarm) = (&session.journal, &session.snapshot);
+    // The cluster may be half formed, or half removed.
+    let records = session.cluster.get::<Backup>("/backup").await.ok().map(|it| it.volumes);
     for member in journal.returning().filter(|it| it.running > 0 && swarm.has_service(&it.id)) {
+        let homes = match &records {
+            Some(records) => current_homes(session, member, records).await?,
+            None => member.homes.clone(),
+        };
+        let homes = homes.range(..=takeover::count(&member.original).unwrap_or(0));
         let allowed =
             session.links.iter().filter(|it| objection(journal, swarm, member, it.0).is_none());
         for path in paths(&member.original.task_template) {
-            let ask = allowed.clone().map(|it| it.1.ask::<bool>(Request::Exists(path.to_owned())));
-            let answers = try_join_all(ask).await?;
-            if !answers.is_empty() && !answers.contains(&true) {
+            let mut lacking = Vec::new();
+            for (id, link) in allowed.clone() {
+                if !link.ask::<bool>(Request::Exists(path.to_owned())).await? {
+                    lacking.push((id, &*link.name));
+                }
+            }
+            if lacking.len() < allowed.clone().count() {
+                lacking.retain(|(id, _)| homes.clone().any(|it| it.1 == *id));
+            }
+            if !lacking.is_empty() {
                 found.obstacles.push(format!(
-                    "{0} mounts {path} in the Swarm, and no node that it may run on has that; put it back, or `docker service rm {0}` there",
-                    member.name()
+                    "{0} mounts {path} in the Swarm, which is missing on {1}; put it there, or `docker service rm {0}` in the Swarm",
+                    member.name(),
+                    Vec::from_iter(lacking.iter().map(|it| it.1)).join(", ")
                 ));
             }
         }

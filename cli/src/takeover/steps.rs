@@ -84,6 +84,12 @@ impl Progress {
         self.steps.extend(returning(group).into_iter().chain(moving(group)).chain(later));
     }
 
+    /// Starts the group in the Swarm once more after this step.
+    pub fn repeat_return(&mut self, group: usize) {
+        let (next, steps) = (self.done + 1, [Step::StartInSwarm, Step::AwaitSwarmStart]);
+        self.steps.splice(next..next, steps.map(|step| step(group)));
+    }
+
     /// The group that may be down.
     pub fn paused_group(&self) -> Option<usize> {
         use Step::*;

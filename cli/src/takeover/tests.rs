@@ -477,12 +477,64 @@ fn gap_in_slots_that_name_the_host_is_refused() {
 }
 
 #[test]
-fn id_in_the_host_name_of_a_writer_is_a_loss() {
+fn id_in_the_host_name_or_a_variable_of_a_writer_is_a_loss() {
+    for (hostname, variable, is_global, is_lost) in [
+        ("mq-{{.Node.ID}}", "A=1", false, true),
+        ("mq", "NODE={{.Node.ID}}", false, true),
+        ("mq-{{.Task.Slot}}", "A=1", true, true),
+        ("mq-{{.Task.Slot}}", "NODE={{.Node.Hostname}}", false, false),
+    ] {
+        let mut swarm = swarm();
+        add(&mut swarm, "queue", &[], &["messages"]);
+        let spec = std::sync::Arc::make_mut(&mut swarm.services[0].spec);
+        spec.mode = read(if is_global { json!({"Global": {}}) } else { json!({"Replicated": {}}) });
+        let container = spec.task_template.container_spec.as_mut().expect("one");
+        (container.hostname, container.env) = (hostname.into(), vec![variable.into()]);
+        assert_eq!(plan(&swarm).1.is_lost("volume", "queue"), is_lost, "{hostname} {variable}");
+    }
+}
+
+#[test]
+fn way_back_finds_a_config_that_was_created_again_and_refuses_a_missing_one() {
+    let mut swarm = swarm();
+    add(&mut swarm, "web", &["front"], &[]);
+    let task = &mut std::sync::Arc::make_mut(&mut swarm.services[0].spec).task_template;
+    task.container_spec.as_mut().expect("one").configs =
+        read(json!([{"ConfigID": "old", "ConfigName": "conf"}]));
+    let mut journal = plan(&swarm).0;
+    journal.groups[0].services[0].in_swarm = super::journal::InSwarm::Stopped;
+    let obstacles = super::references::refresh(&mut journal, &swarm);
+    assert!(matches!(&obstacles[..], [it] if it.contains("the config conf")), "{obstacles:?}");
+
+    swarm.configs.push(read(json!({"ID": "new", "Spec": {"Name": "conf"}})));
+    assert!(super::references::refresh(&mut journal, &swarm).is_empty());
+    let container = journal.groups[0].services[0].returned("").task_template.container_spec;
+    assert_eq!(container.expect("one").configs[0].config_id, "new");
+}
+
+#[test]
+fn successor_on_another_node_is_a_stray_before_it_starts() {
     let mut swarm = swarm();
     add(&mut swarm, "queue", &[], &["messages"]);
-    let task = &mut std::sync::Arc::make_mut(&mut swarm.services[0].spec).task_template;
-    task.container_spec.as_mut().expect("one").hostname = "mq-{{.Node.ID}}".into();
-    assert!(plan(&swarm).1.is_lost("volume", "queue"));
+    let journal = plan(&swarm).0;
+    let mut member = journal.groups[0].services[0].clone();
+    (swarm.tasks[0].desired_state, swarm.tasks[0].status.state) = ("ready".into(), "ready".into());
+    for (home, count) in [("w1", 0), ("m1", 1)] {
+        member.homes.insert(1, home.into());
+        assert_eq!(super::strays::of(&journal, &member, &swarm.tasks).len(), count);
+    }
+}
+
+#[test]
+fn way_back_waits_for_a_move() {
+    let mut found = Findings::default();
+    let running = model::api::OperationStatus { kind: "move".into(), ..Default::default() };
+    let done = model::api::OperationStatus {
+        phase: model::object::OperationPhase::Done,
+        ..running.clone()
+    };
+    found.moving_data(&[running, done]);
+    assert_eq!(found.obstacles.len(), 1);
 }
 
 #[test]

@@ -1,0 +1,81 @@
+//! Keeps replicas with their data while a group comes up in the Swarm.
+//!
+//! Constraints apply to a whole service, so Swarm may put the successor of a failed task on the node
+//! of another replica. It waits there for its restart delay, in which its service is stopped again.
+
+use std::time::Duration;
+
+use model::api::Task;
+
+use super::api::{self, say, until};
+use super::journal::{InSwarm, Journal, Member};
+use super::session::Session;
+use super::snapshot::{has_ended, live};
+use super::specs;
+use crate::client::Client;
+
+const WATCH_INTERVAL: Duration = Duration::from_millis(300);
+const FIRST_PAUSE: Duration = Duration::from_secs(2);
+
+/// Describes each task of the service that Swarm has put apart from its data.
+pub fn of(journal: &Journal, member: &Member, tasks: &[Task]) -> Vec<String> {
+    let spec = member.returned(&journal.salt);
+    let has_data =
+        spec.task_template.mounts().any(|it| it.is_writable_data() || it.is_local_volume());
+    let placed = live(tasks, &member.id)
+        .filter(|it| has_data && !it.node_id.is_empty() && it.desired_state != "remove");
+    let found = placed.filter_map(|task| {
+        let home = member.homes.get(&task.slot).filter(|it| **it != task.node_id)?;
+        Some(format!(
+            "Swarm has put {}.{} on {}, but its data is on {}",
+            member.name(),
+            task.slot,
+            journal.host_name(&task.node_id),
+            journal.host_name(home)
+        ))
+    });
+    found.collect()
+}
+
+/// The group's services that have just returned and have a stray, each with a description of that.
+pub async fn find<'a>(
+    swarm: &Client,
+    journal: &'a Journal,
+    group: usize,
+) -> anyhow::Result<Vec<(&'a Member, String)>> {
+    let tasks: Vec<Task> = swarm.get("/tasks").await?;
+    let returned = journal.groups[group].members(InSwarm::Returned).filter(|it| it.running > 0);
+    Ok(returned.filter_map(|it| Some((it, of(journal, it, &tasks).pop()?))).collect())
+}
+
+/// Ends once the group has a stray.
+pub async fn watch(swarm: &Client, journal: &Journal, group: usize) {
+    while !find(swarm, journal, group).await.is_ok_and(|it| !it.is_empty()) {
+        tokio::time::sleep(WATCH_INTERVAL).await;
+    }
+}
+
+/// Stops the services that have strays, and gives what they depend on time to start.
+pub async fn stop(session: &mut Session, group: usize) -> anyhow::Result<()> {
+    let found = find(&session.swarm, &session.journal, group).await?;
+    let Some((first, _)) = found.first() else { return Ok(()) };
+    for (member, what) in &found {
+        say(&format!("  {what}; starting that service again"));
+        api::update_service(&session.swarm, &member.id, |it| Some(specs::stopped(it))).await?;
+    }
+    let ids = Vec::from_iter(found.iter().map(|it| &*it.0.id));
+    until(session.limit, async || {
+        let tasks = api::tasks(&session.swarm, &ids).await?;
+        let may_run = |it: &Task| !has_ended(it) && !it.node_id.is_empty();
+        Ok(tasks.iter().any(may_run).then(|| "its tasks have yet to stop".to_owned()))
+    })
+    .await?;
+    session.stray_pause = FIRST_PAUSE.max(session.stray_pause * 2);
+    anyhow::ensure!(
+        session.stray_pause < session.limit,
+        "the tasks of {} keep failing, so it is stopped",
+        first.name()
+    );
+    tokio::time::sleep(session.stray_pause).await;
+    Ok(())
+}
