@@ -26,6 +26,7 @@ PATIENCE = 40
 SIDECARS = int(RELEASE == "11aa27a")
 DOCKER = "docker -H unix:///run/swarmctl/docker.sock"
 ENGINE = "docker -H unix:///run/docker.sock"
+VOLUMES = "/var/lib/docker/volumes"
 
 STACK = """
 version: "3.8"
@@ -55,12 +56,13 @@ services:
     <<: *box
     volumes: ["notes:/notes"]
     deploy: {placement: {constraints: [node.hostname == m1]}}
+  files: {<<: *box, volumes: ["files:/files"]}
   seed:
     <<: *box
     command: [sh, -c, "echo run >>/runs/STACK"]
     volumes: ["./sql:/sql:ro", "/var/runs:/runs"]
     deploy: {mode: replicated-job, placement: {constraints: [node.hostname == m1]}}
-volumes: {rows: , cache: , notes: }
+volumes: {rows: , cache: , notes: , files: }
 """
 
 
@@ -125,12 +127,35 @@ def play(stack: str, client: Path) -> dict[str, str]:
     on("m1", f"{DOCKER} node update --availability active {host}")
 
     volume = f"{stack}_notes"
-    on("m1", f"touch /var/lib/docker/volumes/{volume}/_data/row; {DOCKER} service scale -d {volume}=0")
-    holds(lambda: not on("m1", f"{ENGINE} ps -qf name={volume}"))
-    on("m1", f"{ENGINE} ps -aqf name={volume} | xargs -r {ENGINE} rm -f || true")
+    stop(volume, "m1")
     seen["removal of a volume"] = outcome("m1", f"{client} volume rm {volume}")
     seen["deploy after it"] = outcome("m1", deploy)
+    stop(volume, "m1", "rm")
+    on("m1", f"{ENGINE} volume rm -f {volume}")
+    seen["deploy after removing a service and its volume"] = outcome("m1", deploy)
+
+    volume = f"{stack}_files"
+    [home] = tasks(volume).values()
+    stop(volume, home)
+    on(home, f"cd {VOLUMES}/{volume}; mv _data old; cp -a old _data")
+    seen["start on a copy in the volume's place"] = start(volume)
+    stop(volume, home)
+    on(next(it for it in HOSTS if it != home), f"{ENGINE} volume create {volume}; touch {VOLUMES}/{volume}/_data/row")
+    seen["start after another host has got such a volume"] = start(volume)
     return seen
+
+
+def stop(name: str, host: str, command: str = "scale") -> None:
+    """Writes to the service's volume, which has its name, and leaves that without a container."""
+    on(host, f"touch {VOLUMES}/{name}/_data/row || true")
+    on("m1", f"{DOCKER} service " + (f"rm {name}" if command == "rm" else f"scale -d {name}=0"))
+    holds(lambda: not on(host, f"{ENGINE} ps -qf name={name}"))
+    holds(lambda: not on(host, f"{ENGINE} ps -aqf name={name} | xargs -r {ENGINE} rm -f 2>&1 || true"))
+
+
+def start(name: str) -> str:
+    on("m1", f"{DOCKER} service scale -d {name}=1")
+    return reaches(name, 1)
 
 
 def install(programs: Path, into: Path) -> None:

@@ -196,6 +196,21 @@ def replicas_that_fail_at_first() -> dict[str, str]:
     return volumes_of("spread")
 
 
+def clients_of_another_group() -> list[str]:
+    """They fail whenever their server pauses. Smaller groups move first, and return last."""
+    run("m1", f"{CREATE} --name host --init --constraint node.hostname==m1 --publish mode=host,target=80,published=8099 {BOX} httpd -f -h /etc")
+    address = get("m1", SWARM, "/info")["Swarm"]["NodeAddr"]
+    probe = f"nc -w 5 {address} 8099 </dev/null"
+    inside("host", "true")
+    run("m1", f"{SWARM} network create -d overlay clients")
+    common = f"--network clients --endpoint-mode dnsrr --mount 'src={{{{.Service.Name}}}},dst=/data' {BOX}"
+    names = ["client1", "client2"]
+    for name in names:
+        run("m1", f"{CREATE} --name {name} {common} sh -c 'until {probe}; do sleep 1; done; while {probe}; do sleep 0.3; done; exit 1'")
+        inside(name, "echo before >/data/row")
+    return names
+
+
 def volumes_of(name: str) -> dict[str, str]:
     return {get(host, SWARM, f"/containers/{it}/json")["Mounts"][0]["Name"]: host for host, it in containers()[name]}
 
@@ -246,6 +261,8 @@ def scenario(seed: int) -> None:
         impatient_app()
         run("m1", f"{SWARM} node update --label-add archive=yes m1")
         run("m1", f"{CREATE} --name archive --replicas 0 --constraint node.labels.archive==yes --mount src=archive,dst=/data {BOX} sleep 9999")
+    # Their server must move in the same run as they do.
+    clients = clients_of_another_group() if seed % 4 == 0 and not has_fussy else []
     if has_fussy:
         group_that_fails(draw.choice(["exit 1", "exit 0", "sleep 6; exit 1"]))
     has_idle = not has_fussy and seed % 4 != 0
@@ -289,7 +306,7 @@ def scenario(seed: int) -> None:
     expect(not parts or volumes_of("spread") == parts, "a replica has returned apart from its data")
     for it in databases:
         it.write("returned")
-    for name in ("crowded", "shaky"):
+    for name in ["crowded", "shaky", *clients]:
         expect(inside(name, "cat /data/row") == "before", f"{name} has lost its data")
     expect("NODE.ID" not in run("m1", f"{SWARM} service inspect shaky"), "the way back has left its constraints")
     expect(not has_fussy or inside("fussy", "cat /kept/row") == "before", "fussy has lost its data")

@@ -21,6 +21,7 @@ mod process_group;
 mod program;
 mod pull;
 mod relay;
+mod renames;
 mod restic;
 mod restore;
 mod retention;
@@ -66,6 +67,7 @@ pub struct VolumeService {
     jobs: jobs::Jobs,
     stamper: stamper::Stamper,
     staged: staging::StagedDirectories,
+    surveyed: renames::SurveyedDirectories,
 }
 
 /// The result of a call.
@@ -102,6 +104,7 @@ impl VolumeService {
             cache: data_dir.join(CACHE),
             jobs: jobs::Jobs::default(),
             stamper: stamper::Stamper { orders: orders.latest(), rescan },
+            surveyed: renames::SurveyedDirectories::default(),
             staged: staging::StagedDirectories::default(),
         }
     }

@@ -37,8 +37,7 @@ pub(super) fn check_single_disk(path: &Path) -> Result<()> {
 /// Fails unless the staged files fit on the disk, and its present ones beside it.
 pub(super) async fn check_room(path: &Path, staging: &Staging) -> Result<()> {
     let (old, new) = (path.to_owned(), staging.data());
-    let (old, new) =
-        blocking(move || Ok((survey::walk(&old, None)?, survey::walk(&new, None)?))).await?;
+    let (old, new) = blocking(move || Ok((survey::walk(&old)?, survey::walk(&new)?))).await?;
     check_space(&staging.0, old.bytes_on_disk, old.files)?;
     match new.bytes_on_disk.saturating_sub(old.bytes_on_disk) {
         0 => Ok(()),

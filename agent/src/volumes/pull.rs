@@ -1,7 +1,8 @@
 //! Copies volumes from the source of a move, in passes.
 //!
 //! Size and modification time can miss a change, so a pass compares the content of each file whose
-//! inode has changed since the pass before began. After an interrupted pass it compares all.
+//! inode has changed since the pass before began, or whose directory was renamed. After an interrupted
+//! pass it compares all.
 
 use std::time::{Duration, Instant};
 
@@ -107,7 +108,7 @@ impl Pass {
             })
         };
         let data = staging.data();
-        let (source, copy) = tokio::try_join!(source, blocking(move || survey::walk(&data, None)))?;
+        let (source, copy) = tokio::try_join!(source, blocking(move || survey::walk(&data)))?;
         check_kind(context, &job.volumes[index], source.is_file).await?;
         Ok(Pass { index, staging, source, copy })
     }

@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::VolumeService;
 use super::error::{Result, blocking};
+use super::renames::RenameFinder;
 use super::staging::flush;
 use crate::inventory::files;
 use crate::replaced_mounts::Detachment;
@@ -46,12 +47,26 @@ pub(super) async fn of_source(
         flush(&volume.path).await?;
     }
     let is_file = volume.path.is_file();
-    let found = blocking(move || walk(&volume.path, since.filter(|since| *since <= at))).await?;
+    let (since, mut renames) = (since.filter(|it| *it <= at), service.surveyed.take(name, at));
+    let (found, renames) =
+        blocking(move || Ok((walk_since(&volume.path, since, Some(&mut renames))?, renames)))
+            .await?;
+    if !is_final {
+        service.surveyed.put(name.clone(), renames);
+    }
     Ok(Survey { at, is_file, labels: volume.labels, ..found })
 }
 
+pub(super) fn walk(root: &Path) -> io::Result<Survey> {
+    walk_since(root, None, None)
+}
+
 /// Without `since`, everything counts as changed.
-pub(super) fn walk(root: &Path, since: Option<i64>) -> io::Result<Survey> {
+fn walk_since(
+    root: &Path,
+    since: Option<i64>,
+    mut renames: Option<&mut RenameFinder>,
+) -> io::Result<Survey> {
     let (mut survey, mut listed) =
         (Survey { changed: since.map(|_| Vec::new()), ..Survey::default() }, 0);
     let mut add = |entry: DirEntry| -> io::Result<()> {
@@ -77,7 +92,10 @@ pub(super) fn walk(root: &Path, since: Option<i64>) -> io::Result<Survey> {
         survey.bytes += length;
         survey.bytes_on_disk +=
             file.blocks() * 512 / if file.is_file() { file.nlink().max(1) } else { 1 };
-        let is_changed = since.is_none_or(|since| file.ctime() >= since);
+        let since = since.unwrap_or(i64::MIN);
+        let is_renamed =
+            renames.as_mut().is_some_and(|it| it.visit(name, entry.depth(), &file, since));
+        let is_changed = is_renamed || file.ctime() >= since;
         survey.is_touched |= is_changed;
         if is_changed && file.is_file() {
             listed += name.as_os_str().len() + 3;

@@ -136,8 +136,8 @@ pub async fn start_in_swarm(session: &mut Session, group: usize) -> anyhow::Resu
 }
 
 /// Swarm replaces no task whose node meets the new constraints.
-async fn unpin(session: &Session, group: usize) -> anyhow::Result<()> {
-    let members = || session.journal.groups[group].members(InSwarm::Returned);
+pub async fn unpin(session: &Session) -> anyhow::Result<()> {
+    let members = || session.journal.members().filter(|it| it.in_swarm == InSwarm::Returned);
     // Twice, so that `docker service rollback` returns to no spec of the takeover.
     for member in members().chain(members()) {
         api::update_service(&session.swarm, &member.id, |now| {
@@ -259,17 +259,20 @@ pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::R
     let started = async {
         revive(session, group).await?;
         session.await_tasks(Socket::Engine, group).await?;
-        anyhow::Ok(strays::find(&swarm, &journal, group).await?.is_empty())
+        anyhow::Ok(strays::find(&swarm, &journal).await?.first().map(|it| it.0))
     };
-    let is_in_place = tokio::select! {
+    let strayed = tokio::select! {
         outcome = started => outcome?,
-        () = strays::watch(&swarm, &journal, group) => false,
+        group = strays::watch(&swarm, &journal) => Some(group),
     };
-    if !is_in_place {
+    if let Some(group) = strayed {
         session.journal.progress.repeat_return(group);
         return Ok(());
     }
-    unpin(session, group).await?;
+    // On the way back it stays pinned until no other group has to pause.
+    if journal.progress.direction == Direction::Forward {
+        unpin(session).await?;
+    }
     let mut found = Vec::new();
     let tasks: Vec<Task> = session.swarm.get("/tasks").await?;
     let members = journal.groups[group].services.iter();

@@ -7,7 +7,7 @@ use model::spec::{EndpointSpec, Mount, Role, ServiceSpec};
 use model::takeover;
 
 use super::journal::{InSwarm, Journal, Member};
-use super::snapshot::{Snapshot, is_started, live};
+use super::snapshot::{Snapshot, data_nodes, is_started, live};
 use super::steps::Direction;
 use super::{homes, specs};
 
@@ -72,6 +72,22 @@ impl Findings {
                     "service {0} was deployed to the Swarm during the takeover, and would run beside the new cluster; `docker service rm {0}` in the Swarm",
                     service.spec.name
                 ));
+            }
+        }
+    }
+
+    /// Replicas that Swarm has restarted on other nodes during or after an earlier run. Either copy
+    /// may be the one that counts.
+    pub fn moved_in_swarm(&mut self, journal: &Journal, swarm: &Snapshot) {
+        for member in journal.members().filter(|it| it.in_swarm == InSwarm::Untouched) {
+            for (slot, node) in data_nodes(&swarm.tasks, &member.id) {
+                if let Some(former) = member.planned.get(&slot).filter(|it| **it != node) {
+                    let (former, now) = (journal.host_name(former), journal.host_name(&node));
+                    let what = format!(
+                        "Swarm has restarted its replica {slot} on {now}, without its data on {former}. To go on with that data, give it a constraint until it runs there again"
+                    );
+                    self.lose("volume", member.name(), what);
+                }
             }
         }
     }

@@ -14,7 +14,7 @@ use super::api::{self, items, say, text, until};
 use super::host::{Request, Socket};
 use super::journal::{AnonymousVolume, InSwarm, Member};
 use super::session::Session;
-use super::snapshot::{container_of, has_ended, image_of, is_started, slots};
+use super::snapshot::{container_of, data_nodes, has_ended, image_of, is_started, slots};
 use super::{containers, membership, plan, specs};
 use crate::client::encoded;
 use crate::commands::login::HEADER;
@@ -66,6 +66,17 @@ async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<
             continue;
         }
         let (node, link) = (&task.node_id, session.link(&task.node_id)?);
+        if let Some(home) = former_home(session, member, task) {
+            say(&format!(
+                "  Swarm has restarted {}.{} on {} meanwhile; it goes on with its data on {}",
+                member.name(),
+                task.slot,
+                link.name,
+                session.journal.host_name(&home)
+            ));
+            member.homes.insert(slot, home);
+            continue;
+        }
         member.homes.extend((slot > 0).then(|| (slot, node.clone())));
         if has_ended(task) {
             continue;
@@ -97,6 +108,13 @@ async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<
     );
     member.anonymous = anonymous;
     Ok(None)
+}
+
+/// The node on which the task's slot had its data when this run began, if that is another. The pause
+/// of an earlier group can make a task fail, and Swarm starts the next one anywhere.
+fn former_home(session: &Session, member: &Member, task: &Task) -> Option<String> {
+    let node = data_nodes(&session.snapshot.tasks, &member.id).remove(&task.slot);
+    node.filter(|it| *it != task.node_id && session.links.contains_key(it))
 }
 
 pub async fn name_volumes(session: &Session, group: usize) -> anyhow::Result<()> {

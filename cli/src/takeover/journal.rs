@@ -88,6 +88,9 @@ pub struct Member {
     /// The homes that the new cluster has on record, if its group has failed there and returned.
     #[serde(default)]
     pub claimed: BTreeMap<u64, String>,
+    /// By the Swarm's own slots: the nodes with its data when the takeover was planned.
+    #[serde(default)]
+    pub planned: BTreeMap<u64, String>,
     pub anonymous: Vec<AnonymousVolume>,
     /// How many tasks ran before the move.
     pub running: usize,

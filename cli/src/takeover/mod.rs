@@ -317,6 +317,7 @@ async fn review(
     let titles: String = progress.open_groups().into_iter().map(title).collect();
     match progress.direction {
         Direction::Forward => {
+            found.moved_in_swarm(journal, swarm);
             let absent = journal.hosts.iter().filter(|(id, _)| !swarm.is_ready(id));
             found.obstacles.extend(absent.map(|(_, it)| {
                 format!("node {} is down in the Swarm; bring it back, or use --back", it.name)

@@ -10,7 +10,9 @@ use model::takeover;
 
 use super::findings::Findings;
 use super::journal::{Host, InSwarm, Journal, Member, Ports};
-use super::snapshot::{Snapshot, container_of, has_ended, is_running, is_wanted, live, slots};
+use super::snapshot::{
+    Snapshot, container_of, data_nodes, has_ended, is_running, is_wanted, live, slots,
+};
 use super::steps::Progress;
 use super::{exclusive, groups, specs};
 
@@ -290,6 +292,7 @@ fn member(swarm: &Snapshot, service: &Service, found: &mut Findings) -> Member {
         spec: lacks.is_none().then(|| spec.clone()),
         in_swarm: if is_completed { InSwarm::Completed } else { InSwarm::Untouched },
         job_iteration: service.job_status.as_ref().map(|it| it.job_iteration.index),
+        planned: data_nodes(&swarm.tasks, &service.id),
         ..Member::default()
     }
 }

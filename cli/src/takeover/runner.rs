@@ -163,7 +163,10 @@ async fn carry_out(session: &mut Session, step: Step) -> anyhow::Result<()> {
         Step::Remove(group) => back::remove(session, group).await,
         Step::StartInSwarm(group) => back::start_in_swarm(session, group).await,
         Step::AwaitSwarmStart(group) => back::await_swarm_start(session, group).await,
-        Step::Dissolve => membership::dissolve(session).await,
+        Step::Dissolve => {
+            back::unpin(session).await?;
+            membership::dissolve(session).await
+        }
         Step::LeaveSwarm => membership::leave_swarm(session).await,
     }
 }

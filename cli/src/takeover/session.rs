@@ -255,7 +255,9 @@ impl Session {
         }
         let ids: Vec<&str> = wanted.iter().map(|(it, _)| &*it.id).collect();
         let (mut seen, mut since) = (BTreeSet::new(), Instant::now());
-        let (mut failed, mut watched_since) = (BTreeSet::new(), None);
+        let earlier = self.snapshot.tasks.iter().filter(|it| has_ended(it));
+        let (mut failed, mut watched_since) =
+            (BTreeSet::from_iter(earlier.map(|it| it.id.clone())), None);
         let mut last_failure = String::new();
         until(self.limit, async || {
             let (tasks, mut up) = (api::tasks(client, &ids).await?, BTreeSet::new());

@@ -149,6 +149,14 @@ pub fn slots<'a>(tasks: &'a [Task], service: &str) -> BTreeMap<u64, &'a Task> {
     found.into_iter().map(|it| (it.slot, it)).collect()
 }
 
+/// For each slot that writes to a named volume or a host's path, the node where it last did.
+pub fn data_nodes(tasks: &[Task], service: &str) -> BTreeMap<u64, String> {
+    let writers = slots(tasks, service).into_iter().filter(|(_, task)| {
+        task.spec.mounts().any(|it| it.is_writable_data() && !it.source.is_empty())
+    });
+    writers.map(|(slot, task)| (slot, task.node_id.clone())).collect()
+}
+
 /// The plain container of an attachment.
 pub fn attached_container(task: &Task) -> &str {
     let spec = task.spec.extra.get("NetworkAttachmentSpec");

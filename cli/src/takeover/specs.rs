@@ -163,6 +163,7 @@ impl Member {
             self.spec = self.spec.as_ref().map(|it| self.with_ports_and_volumes(it, salt));
             self.original = self.returned(salt);
             self.in_swarm = InSwarm::Untouched;
+            self.planned.clear();
             if self.original.task_template.mounts().any(Mount::is_writable_data) {
                 self.claimed = self.homes.clone();
             }

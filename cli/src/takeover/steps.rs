@@ -84,10 +84,11 @@ impl Progress {
         self.steps.extend(returning(group).into_iter().chain(moving(group)).chain(later));
     }
 
-    /// Starts the group in the Swarm once more after this step.
+    /// Starts `group` in the Swarm once more after this step, which then waits again for its own.
     pub fn repeat_return(&mut self, group: usize) {
+        let own = self.current().filter(|it| *it != Step::AwaitSwarmStart(group));
         let (next, steps) = (self.done + 1, [Step::StartInSwarm, Step::AwaitSwarmStart]);
-        self.steps.splice(next..next, steps.map(|step| step(group)));
+        self.steps.splice(next..next, steps.map(|step| step(group)).into_iter().chain(own));
     }
 
     /// The group that may be down.

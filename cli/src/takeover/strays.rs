@@ -1,4 +1,4 @@
-//! Keeps replicas with their data while a group comes up in the Swarm.
+//! Keeps replicas with their data while services return to the Swarm.
 //!
 //! Constraints apply to a whole service, so Swarm may put the successor of a failed task on the node
 //! of another replica. It waits there for its restart delay, in which its service is stopped again.
@@ -37,33 +37,40 @@ pub fn of(journal: &Journal, member: &Member, tasks: &[Task]) -> Vec<String> {
     found.collect()
 }
 
-/// The group's services that have just returned and have a stray, each with a description of that.
+/// The services that have returned and have a stray, each with its group and a description. The pause
+/// of one group can make a service of another fail.
 pub async fn find<'a>(
     swarm: &Client,
     journal: &'a Journal,
-    group: usize,
-) -> anyhow::Result<Vec<(&'a Member, String)>> {
-    let tasks: Vec<Task> = swarm.get("/tasks").await?;
-    let returned = journal.groups[group].members(InSwarm::Returned).filter(|it| it.running > 0);
-    Ok(returned.filter_map(|it| Some((it, of(journal, it, &tasks).pop()?))).collect())
+) -> anyhow::Result<Vec<(usize, &'a Member, String)>> {
+    let (tasks, mut found): (Vec<Task>, _) = (swarm.get("/tasks").await?, Vec::new());
+    for (index, group) in journal.groups.iter().enumerate() {
+        let returned = group.members(InSwarm::Returned).filter(|it| it.running > 0);
+        found.extend(returned.filter_map(|it| Some((index, it, of(journal, it, &tasks).pop()?))));
+    }
+    Ok(found)
 }
 
-/// Ends once the group has a stray.
-pub async fn watch(swarm: &Client, journal: &Journal, group: usize) {
-    while !find(swarm, journal, group).await.is_ok_and(|it| !it.is_empty()) {
+/// Waits for a stray, and returns its group.
+pub async fn watch(swarm: &Client, journal: &Journal) -> usize {
+    loop {
+        if let Ok([(group, ..), ..]) = find(swarm, journal).await.as_deref() {
+            return *group;
+        }
         tokio::time::sleep(WATCH_INTERVAL).await;
     }
 }
 
-/// Stops the services that have strays, and gives what they depend on time to start.
+/// Stops the group's services that have strays, and gives what they depend on time to start.
 pub async fn stop(session: &mut Session, group: usize) -> anyhow::Result<()> {
-    let found = find(&session.swarm, &session.journal, group).await?;
-    let Some((first, _)) = found.first() else { return Ok(()) };
-    for (member, what) in &found {
+    let mut found = find(&session.swarm, &session.journal).await?;
+    found.retain(|it| it.0 == group);
+    let Some((_, first, _)) = found.first() else { return Ok(()) };
+    for (_, member, what) in &found {
         say(&format!("  {what}; starting that service again"));
         api::update_service(&session.swarm, &member.id, |it| Some(specs::stopped(it))).await?;
     }
-    let ids = Vec::from_iter(found.iter().map(|it| &*it.0.id));
+    let ids = Vec::from_iter(found.iter().map(|it| &*it.1.id));
     until(session.limit, async || {
         let tasks = api::tasks(&session.swarm, &ids).await?;
         let may_run = |it: &Task| !has_ended(it) && !it.node_id.is_empty();

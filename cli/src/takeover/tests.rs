@@ -526,6 +526,19 @@ fn successor_on_another_node_is_a_stray_before_it_starts() {
 }
 
 #[test]
+fn later_run_names_a_writer_that_swarm_has_restarted_elsewhere() {
+    let mut swarm = swarm();
+    add(&mut swarm, "bot", &[], &["rows"]);
+    add(&mut swarm, "web", &[], &["site:ro"]);
+    let (journal, mut found) = plan(&swarm);
+    found.moved_in_swarm(&journal, &swarm);
+    assert!(found.losses.is_empty());
+    swarm.tasks.iter_mut().for_each(|it| it.node_id = "m1".into());
+    found.moved_in_swarm(&journal, &swarm);
+    assert_eq!(Vec::from_iter(found.losses.keys()), ["volume:bot"]);
+}
+
+#[test]
 fn way_back_waits_for_a_move() {
     let mut found = Findings::default();
     let running = model::api::OperationStatus { kind: "move".into(), ..Default::default() };

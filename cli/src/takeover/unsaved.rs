@@ -3,7 +3,7 @@
 
 use futures_util::future::try_join_all;
 use model::api::Task;
-use model::exclusive::saves_on_exit;
+use model::exclusive::{is_compacted, saves_on_exit};
 use model::spec::Mount;
 use serde_json::Value;
 
@@ -38,36 +38,48 @@ pub async fn check(session: &Session) -> anyhow::Result<Findings> {
             }));
         }
     }
-    for task in tasks.iter().filter(|it| saves_on_exit(&it.spec)) {
-        let Some((container, link)) = container_of(task).zip(session.links.get(&task.node_id))
-        else {
-            continue;
-        };
-        if is_behind_shell(
-            &link.get(Socket::Engine, &format!("/containers/{container}/top")).await?,
-        ) {
-            let what = "a shell has started its Redis, and may not pass the stop signal on. Redis then loses all since its last save. To keep that, stop its writes, and run `redis-cli save` in the container";
-            found.lose("memory", name(task), what);
-        }
+    let at_risk = try_join_all(tasks.iter().map(|it| may_lose_memory(session, it))).await?;
+    for (task, _) in tasks.iter().zip(at_risk).filter(|it| it.1) {
+        let what = "another program has started its Redis, and may not pass the stop signal on. Without an append-only file, Redis then loses all since its last save. To keep that, stop its writes, and run `redis-cli save` in the container";
+        found.lose("memory", name(task), what);
     }
     Ok(found)
 }
 
-/// `top` is the engine's list of a container's processes, as from `ps -ef`.
-fn is_behind_shell(top: &Value) -> bool {
+/// A spec shows neither what a script starts nor the volumes of its image.
+async fn may_lose_memory(session: &Session, task: &Task) -> anyhow::Result<bool> {
+    let place = container_of(task).zip(session.links.get(&task.node_id));
+    let has_log = task.spec.mounts().any(|it| is_compacted(&task.spec, &it.target));
+    let Some((container, link)) = place.filter(|_| !has_log) else { return Ok(false) };
+    let details = link.get(Socket::Engine, &format!("/containers/{container}/json")).await?;
+    if !items(&details["Mounts"]).any(|it| it["RW"] == true && it["Type"] != "tmpfs") {
+        return Ok(false);
+    }
+    // The engine needs `ps` for this, and a container that still runs.
+    let top = link.get(Socket::Engine, &format!("/containers/{container}/top")).await;
+    Ok(top.map_or_else(|_| saves_on_exit(&task.spec), |it| misses_stop_signal(&it)))
+}
+
+/// Whether `top`, the engine's list of a container's processes as from `ps -ef`, has such a Redis.
+fn misses_stop_signal(top: &Value) -> bool {
+    const SERVERS: &[&str] = &["redis-server", "valkey-server", "keydb-server"];
+    const SUPERVISORS: &[&str] = &["runsv", "s6-supervise", "supervisord"];
+    const INITS: &[&str] = &["docker-init", "dumb-init", "tini"];
     let field = |row: &Value, title: &str| {
         let column = items(&top["Titles"]).position(|it| it == title);
         column.map_or("", |at| text(&row[at])).to_owned()
     };
     let runs = |row: &Value, programs: &[&str]| {
         let command = field(row, "CMD");
-        let program = command.split(' ').next().and_then(|it| it.rsplit('/').next());
-        program.is_some_and(|it| programs.contains(&it))
+        let words = command.split(' ').take(if command.contains("python") { 2 } else { 1 });
+        words.filter_map(|it| it.rsplit('/').next()).any(|it| programs.contains(&it))
     };
     let all = || items(&top["Processes"]);
-    all().filter(|it| runs(it, &["redis-server", "valkey-server", "keydb-server"])).any(|server| {
-        all().any(|it| {
-            field(it, "PID") == field(server, "PPID") && runs(it, &["sh", "ash", "bash", "dash"])
+    all().filter(|it| runs(it, SERVERS)).any(|server| {
+        let id = field(server, "PPID");
+        let is_only_child = all().filter(|it| field(it, "PPID") == id).count() == 1;
+        all().find(|it| field(it, "PID") == id).is_some_and(|parent| {
+            !(runs(parent, SUPERVISORS) || runs(parent, INITS) && is_only_child)
         })
     })
 }
@@ -90,15 +102,27 @@ async fn with_log<'a>(session: &Session, task: &'a Task) -> anyhow::Result<Vec<&
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
-    fn only_a_shell_keeps_the_signal_from_redis() {
-        for (parent, is_behind) in [("/bin/sh /start.sh", true), ("/sbin/docker-init -- sh", false)]
-        {
-            let rows = [["7", "1", parent], ["8", "7", "redis-server *:6379"]];
-            let top = serde_json::json!({"Titles": ["PID", "PPID", "CMD"], "Processes": rows});
-            assert_eq!(is_behind_shell(&top), is_behind, "{parent}");
+    fn redis_gets_the_signal_as_the_first_process_or_from_one_that_passes_it_on() {
+        let (server, init) = ("redis-server *:6379", "/sbin/docker-init -- sh");
+        for (commands, misses) in [
+            (&[server][..], false),
+            (&[init, server], false),
+            (&["/usr/bin/python3 /usr/bin/supervisord", "nginx", server], false),
+            (&["/bin/sh /start.sh", server], true),
+            (&["tail -f /dev/null", server], true),
+            (&[init, "tail -f /dev/null", server], true),
+        ] {
+            let row = |(at, command)| {
+                json!([format!("{}", at + 7), if at == 0 { "1" } else { "7" }, command])
+            };
+            let rows = Vec::from_iter((0..).zip(commands).map(row));
+            let top = json!({"Titles": ["PID", "PPID", "CMD"], "Processes": rows});
+            assert_eq!(misses_stop_signal(&top), misses, "{commands:?}");
         }
     }
 }

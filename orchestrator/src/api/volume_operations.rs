@@ -198,19 +198,26 @@ pub(super) async fn restore(api: Api, JsonBody(wish): JsonBody<VolumeRestoreRequ
         (None, _) => restores::subject_named(all.iter().map(|(_, it)| it), &name)?.to_owned(),
     };
     let needs_newest = wish.rehearsal.is_none() && ["", "latest"].contains(&&*wish.snapshot);
+    let guarded = target.filter(|_| wish.snapshot.is_empty() && wish.rehearsal.is_none());
+    let in_full = |refusal| match guarded {
+        Some(it) => restores::name_later_copy(&state, it, all.iter().map(|it| &it.1), refusal),
+        None => refusal,
+    };
     if needs_newest {
-        restores::check_newest(&all, &elsewhere.found, &subject)?;
+        restores::check_newest(&all, &elsewhere.found, &subject).map_err(in_full)?;
     }
     let own = state.cluster().map(|it| it.id.to_string()).unwrap_or_default();
     let cluster = if wish.cluster_id.is_empty() { &own } else { &wish.cluster_id };
     let snapshot =
-        restores::choose_snapshot(all.iter().map(|(_, it)| it), &subject, &wish.snapshot, cluster)?;
+        restores::choose_snapshot(all.iter().map(|(_, it)| it), &subject, &wish.snapshot, cluster)
+            .map_err(in_full)?;
     for (repository, _) in elsewhere.unreadable.iter().filter(|_| needs_newest) {
-        restores::check_unreadable(&state, repository, snapshot)?;
+        restores::check_unreadable(&state, repository, snapshot).map_err(in_full)?;
     }
     let (repository, _) = all.iter().find(|(_, it)| it == snapshot).expect("it is one of them");
-    let spec = restores::to_restore(&state, target, repository, snapshot, &wish)?;
-    if let Some(target) = target.filter(|_| wish.snapshot.is_empty() && wish.rehearsal.is_none()) {
+    let spec =
+        restores::to_restore(&state, target, repository, snapshot, &wish).map_err(in_full)?;
+    if let Some(target) = guarded {
         let all = all.iter().map(|(_, it)| it);
         restores::check_later_snapshots(&state, target, &spec.volumes, snapshot, all)
             .map_err(Refusal::Conflict)?;

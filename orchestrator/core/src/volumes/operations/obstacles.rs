@@ -170,15 +170,7 @@ pub(super) fn slots<'a>(
 
 /// Tries the tasks of all those slots on the node, together.
 fn unplaceable(state: &State, spec: &OperationSpec, node: &Node) -> Vec<String> {
-    let mut after = state.clone();
-    after.relocate(spec, true);
-    // A moved copy will have its source's writes, so what does not rival that does not rival it.
-    for name in spec.volumes.iter().filter(|_| matches!(spec.kind, OperationKind::Move { .. })) {
-        let both = state.volume(name, spec.origin()).zip(after.volume(name, node.id).cloned());
-        if let Some((old, new)) = both {
-            after.put_volume(Volume { generation: old.generation.clone(), ..Volume::clone(&new) });
-        }
-    }
+    let after = state.after_relocation(spec);
     let (mut used, mut added) =
         ((*state.node_use(node.id)).clone(), BTreeMap::<ServiceId, u32>::new());
     let (host, has_source) =

@@ -61,6 +61,21 @@ impl State {
         self.request_scan();
     }
 
+    /// The state once the operation is done, and its node has listed what it has got by a move.
+    pub(crate) fn after_relocation(&self, spec: &OperationSpec) -> State {
+        let mut after = self.clone();
+        after.relocate(spec, true);
+        let is_move = matches!(spec.kind, OperationKind::Move { .. });
+        for name in spec.volumes.iter().filter(|_| is_move) {
+            let both = self.volume(name, spec.origin()).zip(after.volume(name, spec.node).cloned());
+            if let Some((old, new)) = both {
+                let generation = old.generation.clone();
+                after.put_volume(Volume { generation, ..Volume::clone(&new) });
+            }
+        }
+        after
+    }
+
     /// Gives the claims on `old` to `new`, which the caller stores.
     pub(super) fn hand_over(&mut self, old: &Volume, new: &mut Volume) {
         (new.is_file, new.has_sqlite) = (old.is_file, old.has_sqlite);

@@ -32,7 +32,8 @@ use crate::refusal::Refusal;
 use crate::volumes::backups::{BackupTarget, compare_first, targets};
 use crate::volumes::operations::jobs::destinations;
 use crate::volumes::restores::{
-    check_later_snapshots, check_old_copies, last_snapshot, newest_snapshot, to_restore_among,
+    check_later_snapshots, check_old_copies, last_snapshot, name_later_copy, newest_snapshot,
+    to_restore_among,
 };
 use crate::volumes::{generations, mounts};
 
@@ -95,6 +96,7 @@ pub fn plan(
     let snapshot = restored_snapshot(backup, snapshots, replica)
         .unwrap_or_else(|| newest_snapshot(snapshots, replica, &backup.cluster_id))
         .map_err(|why| {
+            let why = name_later_copy(state, target, snapshots, why);
             let is_saved_empty = |it: &Volume| {
                 it.name == lost.name
                     && it.is_owned_by(replica)

@@ -1,7 +1,7 @@
 //! Refuses a restore that would pass over later data, unless a user has chosen the snapshot.
 
 use model::api::BackupSnapshot;
-use model::object::{Volume, VolumeContent};
+use model::object::{NodeState, Volume, VolumeContent};
 use model::storage::VolumeName;
 
 use crate::refusal::Refusal;
@@ -9,7 +9,7 @@ use crate::volumes::backups::{BackupTarget, target_of};
 use crate::volumes::operations::is_ready;
 use crate::{State, volumes};
 
-/// Keeps a restore of lost data from passing over a copy on a ready node, as a move leaves one.
+/// Keeps a restore of lost data from passing over a copy on another node, as a move leaves one.
 ///
 /// # Errors
 /// If that has writes which the snapshot lacks. Neither has all, so a person chooses.
@@ -28,11 +28,19 @@ pub(crate) fn check_old_copies(
             let is_left = if copy.superseded || copy.is_retired() {
                 last.is_none_or(|it| it.passes_through(found.timeline.id))
             } else {
-                copy.is_spare() && copy.claims.is_empty() && found.writer.owner == target.replica
+                // Its host has returned after it was given up for an empty start.
+                let is_back = copy.forgotten
+                    && is_ready(state, copy.node)
+                    && own.is_some_and(|it| is_at_hand(state, it));
+                (copy.is_spare() || is_back)
+                    && copy.claims.is_empty()
+                    && found.writer.owner == target.replica
             };
             is_left
                 && copy.content == VolumeContent::Data
-                && is_ready(state, copy.node)
+                && state
+                    .node(copy.node)
+                    .is_some_and(|it| it.status.state != NodeState::Disconnected)
                 && found.includes(saved)
                 && !saved.has_writes_of(found)
         });
@@ -42,8 +50,9 @@ pub(crate) fn check_old_copies(
     let Some(first) = newer.first() else { return Ok(()) };
     let commands =
         Vec::from_iter(newer.iter().map(|it| volumes::advice::old_copy_command(state, it)));
+    let absence = if is_ready(state, first.node) { "" } else { ", but is not ready" };
     Err(format!(
-        "{} still has a copy of {} that is later than the snapshot of {}. To go back to that copy: {}. For the snapshot: `swarmctl volume restore {} --snapshot {:.8}`",
+        "{} still has a copy of {} that is later than the snapshot of {}{absence}. To go back to that copy: {}. For the snapshot: `swarmctl volume restore {} --snapshot {:.8}`",
         first.hostname,
         first.name,
         snapshot.time.for_people(),
@@ -51,6 +60,25 @@ pub(crate) fn check_old_copies(
         target.replica,
         snapshot.id
     ))
+}
+
+/// Adds a later copy to a refusal that offers only snapshots, because a choice skips that guard.
+#[must_use]
+pub fn name_later_copy<'a>(
+    state: &State,
+    target: &BackupTarget<'_>,
+    all: impl IntoIterator<Item = &'a BackupSnapshot>,
+    refusal: Refusal,
+) -> Refusal {
+    let subject = target.replica.to_string();
+    let good = all.into_iter().filter(|it| it.subject == subject && it.state.is_good());
+    let newest = good.max_by_key(|it| it.time.0);
+    match (refusal, newest.and_then(|it| check_old_copies(state, target, it).err())) {
+        (Refusal::Conflict(why), Some(copy)) if why != copy => {
+            Refusal::Conflict(format!("{why}. {copy}"))
+        }
+        (refusal, _) => refusal,
+    }
 }
 
 /// Keeps a restore of lost `volumes` from passing over a snapshot that another service has made of

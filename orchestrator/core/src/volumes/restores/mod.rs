@@ -7,7 +7,7 @@ mod snapshots;
 use std::collections::BTreeMap;
 
 use contents::{has_new_names, replaced, saved_volumes};
-pub use guards::check_later_snapshots;
+pub use guards::{check_later_snapshots, name_later_copy};
 pub(crate) use guards::{check_old_copies, is_at_hand};
 use guards::{check_other_writers, check_rivals, is_lost};
 use model::NodeId;

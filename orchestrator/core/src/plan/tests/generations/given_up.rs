@@ -1,6 +1,7 @@
 //! What follows once a user has given a copy up.
 
 use super::*;
+use crate::refusal::Refusal;
 
 /// `db` has moved from `w2` to `w1`.
 fn after_a_move() -> TestCluster {
@@ -42,6 +43,50 @@ fn restore_after_an_empty_start_passes_over_no_later_copy_or_snapshot() {
             volumes::restores::check_later_snapshots(state, target, &[name()], &own, [&other]);
         assert!(later.is_err_and(|it| it.contains("worker.1 has a later snapshot")));
     }
+}
+
+fn refusal_of_restore(world: &TestCluster) -> String {
+    let (state, own) = (&world.state, snapshot_of(begun(1, 2)));
+    let target = &requests::targets(state, "db").expect("a target")[0];
+    let spec =
+        volumes::restores::to_restore(state, Some(target), "vault", &own, &Default::default());
+    let refusal = spec.expect_err("there is a later copy");
+    let choice = Refusal::Conflict("choose one".into());
+    let [same, longer] = [refusal.clone(), choice]
+        .map(|it| volumes::restores::name_later_copy(state, target, [&own], it).to_string());
+    assert_eq!((&same, longer), (&refusal.to_string(), format!("choose one. {same}")));
+    same
+}
+
+#[test]
+fn restore_passes_over_no_later_copy_whose_host_is_down() {
+    let mut world = after_a_move();
+    world.silence("w1");
+    world.silence("w2");
+    world.advance(Millis::from_secs(60));
+    let refusal = refusal_of_restore(&world);
+    assert!(refusal.starts_with("w2 still has") && refusal.contains("not ready"), "{refusal}");
+}
+
+#[test]
+fn restore_after_an_empty_start_names_a_forgotten_copy_that_is_at_hand() {
+    let mut world = after_a_move();
+    let node = world.node("w1");
+    world.update("db", |it| {
+        it.task_template.placement.get_or_insert_default().constraints =
+            vec!["node.role==manager".into()];
+    });
+    world.propose(Command::ForgetVolume { name: name(), node }).expect("forgotten");
+    let copies = [
+        ("w1", Some(moved(begun(1, 2)))),
+        ("w2", Some(retired(begun(1, 2)))),
+        ("m1", Some(written_on(&world, "m1", begun(2, 1)))),
+    ];
+    list(&mut world, &copies[..2]);
+    assert_eq!(world.running("db"), "1 running m1");
+    list(&mut world, &copies);
+    let refusal = refusal_of_restore(&world);
+    assert!(refusal.contains("volume use data --node w1"), "{refusal}");
 }
 
 #[test]
