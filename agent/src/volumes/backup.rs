@@ -25,6 +25,7 @@ use tokio::fs::File;
 use transport::backoff::Backoff;
 
 use super::error::{Result, VolumeError, blocking, permanent, transient};
+use super::memory_maps::has_mapped_file;
 use super::program::{Exit, MAX_ERRORS, Priority};
 use super::restic::{LOCKED, Restic};
 use super::staging::{check_space, scratch};
@@ -39,6 +40,8 @@ pub(super) const IMAGES: &str = "images.json";
 const OURS: &str = "swarmctl";
 const COMPLETE: &str = "complete";
 const MANUAL: &str = "manual";
+/// A file may have changed since it was read, and still have the same times.
+const MAPPED: &str = "mapped";
 /// On an empty snapshot, which says that a cluster has stopped using the repository.
 const RETIRED: &str = "retired";
 const LOCK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
@@ -223,7 +226,7 @@ pub(super) async fn snapshot(
     if let SnapshotContent::Dump(dump) = &content {
         save_dump(context, dump).await?;
     }
-    let (mut file_pass, mut own_bytes) = (None, 0);
+    let (mut file_pass, mut own_bytes, mut is_mapped) = (None, 0, false);
     match content {
         SnapshotContent::Files { volumes, pass } => {
             file_pass = Some(pass);
@@ -242,6 +245,10 @@ pub(super) async fn snapshot(
                 let root = PathBuf::from(&path);
                 context.engine.check_attached(&name, &root, tolerated).await?;
                 super::staging::check_inner(&name, &root, series.mount_points.keys())?;
+                if pass != FilePass::Stopped {
+                    let root = root.clone();
+                    is_mapped |= blocking(move || Ok(has_mapped_file(&root))).await?;
+                }
                 own_bytes += blocking(move || Ok(manifest_bytes(&root))).await?;
                 paths.push(path);
                 unused.extend((pass == FilePass::Stopped).then_some(name));
@@ -272,18 +279,15 @@ pub(super) async fn snapshot(
     // A service that is stopped waits for it.
     let priority =
         if file_pass == Some(FilePass::Stopped) { Priority::Normal } else { Priority::Low };
+    tags.extend(is_mapped.then(|| MAPPED.to_owned()));
     let tags = tags.join(",");
     let mut program =
         restic.program(&["backup", "--json", "--host", &series.cluster, "--tag", &tags])?;
-    if file_pass == Some(FilePass::Stopped) {
-        // What was read while the services ran must not pass as unchanged.
-        let whole = whole_snapshots(&restic).await?;
-        let parent = whole.iter().rfind(|it| {
-            it.subject == series.subject && it.cluster_id == series.cluster && it.state.is_good()
-        });
-        program
-            .command
-            .arg(parent.map_or("--force".to_owned(), |it| format!("--parent={}", it.id)));
+    if let Some(pass) = file_pass {
+        let own =
+            list(&restic, &["--host", &series.cluster, "--tag", &series_tags(series)]).await?;
+        let parent = parent(&own, pass).filter(|_| !is_mapped);
+        program.command.arg(parent.map_or("--force".to_owned(), |id| format!("--parent={id}")));
     }
     program.command.arg("--").args(paths).current_dir(directory);
     let finished = program.spawn_with(priority)?.finish(|line| {
@@ -313,6 +317,14 @@ pub(super) async fn snapshot(
     } else {
         Ok(outcome)
     }
+}
+
+/// The snapshot whose files restic may take over unread, if they still have their times.
+fn parent(series: &[Listed], pass: FilePass) -> Option<&str> {
+    // What was read just before the services stopped must not pass as unchanged.
+    let is_trusted =
+        |it: &Listed| pass != FilePass::Stopped || it.state().is_some_and(SnapshotState::is_good);
+    series.iter().rfind(|it| !it.has(MAPPED) && is_trusted(it)).map(|it| &*it.id)
 }
 
 /// A directory that has nothing but its list of delivered files is empty.

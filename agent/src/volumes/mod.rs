@@ -15,6 +15,7 @@ mod images;
 mod jobs;
 pub(crate) mod journal;
 mod live;
+mod memory_maps;
 mod mount_point;
 mod omissions;
 mod process_group;

@@ -109,7 +109,8 @@ pub fn plan(
                 String::new()
             };
             let start = start_without(state, lost);
-            format!("{replica}: {why}{note}. To start {start}: {}", forget_command(lost))
+            let old = super::advice::old_copy_advice(state, lost);
+            format!("{replica}: {why}{note}.{old} To start {start}: {}", forget_command(lost))
         })?;
     if let Some(own) = own_snapshots(state, snapshots, snapshot, replica, lost.expected()).pop() {
         let ways = offer_both(state, backup, target, own, snapshot);
