@@ -203,11 +203,11 @@ def clients_of_another_group() -> list[str]:
     probe = f"nc -w 5 {address} 8099 </dev/null"
     inside("host", "true")
     run("m1", f"{SWARM} network create -d overlay clients")
-    common = f"--network clients --endpoint-mode dnsrr --mount 'src={{{{.Service.Name}}}},dst=/data' {BOX}"
+    common = f"--network clients --endpoint-mode dnsrr --mount 'src={{{{.Service.Name}}}},dst=/data' --mount dst=/own {BOX}"
     names = ["client1", "client2"]
     for name in names:
         run("m1", f"{CREATE} --name {name} {common} sh -c 'until {probe}; do sleep 1; done; while {probe}; do sleep 0.3; done; exit 1'")
-        inside(name, "echo before >/data/row")
+        inside(name, "echo before >/data/row; echo before >/own/row")
     return names
 
 
@@ -272,6 +272,8 @@ def scenario(seed: int) -> None:
     for it in databases:
         it.write("moved")
         expect(attempt("m1", f"swarmctl service rollback {it.name}").returncode, "a rollback goes to the takeover's spec")
+    for name in clients:
+        expect(inside(name, "cat /data/row /own/row").split() == ["before"] * 2, f"{name} has lost its data")
     expect(not has_idle or inside("idle", "cat /var/lib/mysql/row") == "current", "idle has lost its data")
     losses = ["volume:late"] if seed % 4 == 0 else []
     if seed % 2 == 0:

@@ -15,9 +15,12 @@ use http::Method;
 use jiff::Timestamp;
 use model::wire::orders::TaskOrder;
 use model::wire::volumes::JobError;
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+use rustix::io::Errno;
 use serde_json::Value;
 use transport::client::{encoded, full};
 use transport::image_archive::streamed;
+use xxhash_rust::xxh3::Xxh3;
 
 use super::engine::Engine;
 use super::error::{Result, blocking, permanent};
@@ -25,6 +28,9 @@ use super::relay::reader_of;
 use crate::disk;
 use crate::engine::Docker;
 use crate::sqlite_files::{SUFFIXES, WAL, is_database, journal, kept, write_version};
+
+/// The extended attribute of [`note_content`].
+const CONTENT: &str = "trusted.swarmctl.content";
 
 /// Journals that a container has got. The host's are out of date once it has started.
 #[derive(Default)]
@@ -66,8 +72,25 @@ pub(super) fn check_complete(file: &Path) -> Result<()> {
     )))
 }
 
+/// An SQLite file of the host that a container mounts writable.
+struct Database {
+    file: PathBuf,
+    target: String,
+    journal_place: JournalPlace,
+}
+
+/// What has the directory of a [`Database`] in its container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum JournalPlace {
+    /// Its own layer, or an anonymous volume.
+    Container,
+    /// A volume, or another directory than the file's own.
+    OtherMount,
+    Tmpfs,
+}
+
 /// The container and its [`databases`]. One that was removed has none.
-async fn inspect(engine: &Engine, id: &str) -> Result<(Value, Vec<(PathBuf, String)>)> {
+async fn inspect(engine: &Engine, id: &str) -> Result<(Value, Vec<Database>)> {
     let container = engine.inspect(id).await?;
     // A mount may be on a file server that does not answer.
     blocking(move || {
@@ -77,21 +100,27 @@ async fn inspect(engine: &Engine, id: &str) -> Result<(Value, Vec<(PathBuf, Stri
     .await
 }
 
-/// The host's files, each with its path in the container, whose directory there ends with it.
-fn databases(container: &Value) -> Vec<(PathBuf, String)> {
+/// Those whose journals do not lie beside the host's file while the container runs.
+fn databases(container: &Value) -> Vec<Database> {
     let mounts = || container["Mounts"].as_array().into_iter().flatten();
     let anonymous = model::anonymous::of_container(container);
-    let lasts = |directory: &Path| {
-        let mut points =
-            mounts().filter(|it| it["Type"] != "tmpfs").filter_map(|it| it["Destination"].as_str());
-        points.any(|point| {
-            directory.starts_with(point) && anonymous.iter().all(|it| it.path != point)
-        })
+    let place = |file: &Path, target: &str| {
+        let directory = Path::new(target).parent()?;
+        let points = mounts().filter_map(|it| Some((it, it["Destination"].as_str()?)));
+        let around = points.filter(|it| directory.starts_with(it.1)).max_by_key(|it| it.1.len());
+        let Some((mount, point)) = around else { return Some(JournalPlace::Container) };
+        let source = Path::new(mount["Source"].as_str().unwrap_or_default());
+        match mount["Type"].as_str() {
+            Some("tmpfs") => Some(JournalPlace::Tmpfs),
+            _ if anonymous.iter().any(|it| it.path == point) => Some(JournalPlace::Container),
+            _ if source.join(Path::new(target).strip_prefix(point).ok()?) == file => None,
+            _ => Some(JournalPlace::OtherMount),
+        }
     };
     let found = mounts().filter(|it| it["Type"] == "bind" && it["RW"] == true).filter_map(|it| {
         let (file, target) = (Path::new(it["Source"].as_str()?), it["Destination"].as_str()?);
-        (!lasts(Path::new(target).parent()?) && is_database(file))
-            .then(|| (file.to_owned(), target.to_owned()))
+        let journal_place = place(file, target).filter(|_| is_database(file))?;
+        Some(Database { file: file.to_owned(), target: target.to_owned(), journal_place })
     });
     found.collect()
 }
@@ -99,10 +128,20 @@ fn databases(container: &Value) -> Vec<(PathBuf, String)> {
 async fn upload(engine: &Engine, id: &str) -> Result<Given> {
     let ((container, found), mut given) = (inspect(engine, id).await?, Given::default());
     let is_new = container["State"]["Status"] == "created";
-    for (file, target) in found {
-        if is_new {
+    for Database { file, target, journal_place } in found {
+        if is_new && journal_place != JournalPlace::OtherMount {
             check_journals_fit(&file)?;
             check_alone(&file, &engine.get("/containers/json").await?)?;
+        }
+        if is_new && kept(&file).next().is_some() {
+            if journal_place == JournalPlace::Tmpfs {
+                return Err(permanent(format!(
+                    "{} lacks what is in its SQLite journal, which the tmpfs around {target} would hide; mount the file's directory instead",
+                    file.display()
+                )));
+            }
+            let file = file.clone();
+            blocking(move || note_content(&file)).await?;
         }
         let (directory, name) = target.rsplit_once('/').unwrap_or_default();
         let path = format!("/containers/{id}/archive?path={}/", encoded(directory));
@@ -140,9 +179,11 @@ fn check_journals_fit(file: &Path) -> Result<()> {
 
 /// Two containers would have a write-ahead log each, and overwrite each other's commits.
 fn check_alone(file: &Path, running: &Value) -> Result<()> {
+    let has_own_journal =
+        |it: &Database| it.file == file && it.journal_place != JournalPlace::OtherMount;
     let mut all =
         running.as_array().into_iter().flatten().filter(|_| write_version(file) == Some(WAL));
-    all.find(|it| databases(it).iter().any(|it| it.0 == file)).map_or(Ok(()), |other| {
+    all.find(|it| databases(it).iter().any(has_own_journal)).map_or(Ok(()), |other| {
         Err(permanent(format!(
             "container {} uses {}, an SQLite file in WAL mode that two containers cannot share; mount its directory instead",
             other["Names"][0].as_str().unwrap_or_default().trim_start_matches('/'),
@@ -153,7 +194,8 @@ fn check_alone(file: &Path, running: &Value) -> Result<()> {
 
 async fn download(engine: &Engine, id: &str) -> Result<()> {
     let (container, files) = inspect(engine, id).await?;
-    for (file, target) in files {
+    let ending = files.into_iter().filter(|it| it.journal_place == JournalPlace::Container);
+    for Database { file, target, .. } in ending {
         let found = fs::metadata(&file)?;
         let at = |time: io::Result<_>| time.ok().and_then(|it| Timestamp::try_from(it).ok());
         if at(found.created()) > time(&container, "StartedAt")
@@ -161,8 +203,14 @@ async fn download(engine: &Engine, id: &str) -> Result<()> {
         {
             continue;
         }
-        // A container that has written the file but not its journal has put another database there.
-        let start = time(&container, "StartedAt").filter(|it| at(found.modified()) > Some(*it));
+        // A container that has written the file but not its journal has put another database there,
+        // unless it has only run `touch`.
+        let mut start = time(&container, "StartedAt").filter(|it| at(found.modified()) > Some(*it));
+        if start.is_some() {
+            let file = file.clone();
+            let is_same = blocking(move || has_noted_content(&file)).await?;
+            start = start.filter(|_| !is_same);
+        }
         let since = start.map_or(0, |it| it.as_second().unsigned_abs());
         let path = |suffix| format!("/containers/{id}/archive?path={}{suffix}", encoded(&target));
         // The engine finds no file while the source of any mount is gone, as secrets are after a boot.
@@ -190,6 +238,29 @@ async fn download(engine: &Engine, id: &str) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Records on the file what it contains as a container gets its journal.
+fn note_content(file: &Path) -> io::Result<()> {
+    match setxattr(file, CONTENT, &digest(file)?, XattrFlags::empty()) {
+        Ok(()) | Err(Errno::NOTSUP) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn has_noted_content(file: &Path) -> io::Result<bool> {
+    let mut noted = [0; 16];
+    Ok(getxattr(file, CONTENT, &mut noted[..]).is_ok() && noted == digest(file)?)
+}
+
+fn digest(file: &Path) -> io::Result<[u8; 16]> {
+    let (mut file, mut hasher, mut buffer) = (File::open(file)?, Xxh3::new(), vec![0; 1 << 16]);
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return Ok(hasher.digest128().to_le_bytes()),
+            length => hasher.update(&buffer[..length]),
+        }
+    }
 }
 
 /// Puts the journals of the archive's database `name` beside `file`, if they were written in the
@@ -261,7 +332,14 @@ mod tests {
             bind(&database, "/whole/app.db", true),
         ];
         let running = json!([{"Mounts": mounts}, {"Mounts": mounts[1..]}]);
-        assert_eq!(databases(&running[0]), [(database.clone(), "/alone/app.db".into())]);
+        let found = Vec::from_iter(databases(&running[0]).into_iter().map(|it| it.target));
+        assert_eq!(found, ["/alone/app.db"]);
+        for (kind, place) in [("volume", JournalPlace::OtherMount), ("tmpfs", JournalPlace::Tmpfs)]
+        {
+            let around = json!({"Type": kind, "Name": "uploads", "Destination": "/alone"});
+            let found = databases(&json!({"Mounts": [mounts[0], around]}));
+            assert_eq!(found[0].journal_place, place);
+        }
         assert!(check_alone(&database, &running).is_err());
         assert!(check_alone(&database, &json!([running[1]])).is_ok());
         Ok(())

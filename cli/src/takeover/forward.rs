@@ -14,7 +14,7 @@ use super::api::{self, items, say, text, until};
 use super::host::{Request, Socket};
 use super::journal::{AnonymousVolume, InSwarm, Member};
 use super::session::Session;
-use super::snapshot::{container_of, data_nodes, has_ended, image_of, is_started, slots};
+use super::snapshot::{container_of, has_ended, image_of, is_started, live, slots};
 use super::{containers, membership, plan, specs};
 use crate::client::encoded;
 use crate::commands::login::HEADER;
@@ -49,10 +49,18 @@ async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<
     if let Some(busy) = plan::busy(&service, &tasks) {
         return Ok(Some(busy));
     }
-    member.in_swarm =
-        if plan::has_completed(&service, &tasks) { InSwarm::Completed } else { InSwarm::Untouched };
+    // The pause of an earlier group can make tasks end, so those from the start of this run count.
+    let mut earlier = Vec::from_iter(live(&session.snapshot.tasks, &member.id));
+    earlier.retain(|it| is_started(it) && !specs::is_cron_job(&service.spec));
+    let has_completed = plan::has_completed(&service, &tasks);
+    anyhow::ensure!(
+        !has_completed || earlier.is_empty(),
+        "service {0} has ended in the Swarm since this run began. If it should run, `docker service update --force {0}` there",
+        member.name()
+    );
+    member.in_swarm = if has_completed { InSwarm::Completed } else { InSwarm::Untouched };
     member.job_iteration = service.job_status.as_ref().map(|it| it.job_iteration.index);
-    member.running = tasks.iter().filter(|it| is_started(it)).count();
+    member.running = tasks.iter().filter(|it| is_started(it)).count().max(earlier.len());
     let placed: Vec<(u64, &Task)> = if service.spec.mode.replicated.is_some() {
         (1..).zip(slots(&tasks, &member.id).into_values()).collect()
     } else {
@@ -60,38 +68,36 @@ async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<
     };
     let (known, mut anonymous) = (&member.anonymous, Vec::new());
     member.homes.clear();
-    for (slot, task) in placed {
+    for (slot, now) in placed {
+        let first = earlier.iter().copied().find(|it| {
+            let is_same_place = it.slot == now.slot && (slot > 0 || it.node_id == now.node_id);
+            is_same_place && container_of(it).is_some() && session.links.contains_key(&it.node_id)
+        });
+        let task = first.unwrap_or(now);
         let Some(container) = container_of(task) else { continue };
         if task.desired_state != "running" && !session.links.contains_key(&task.node_id) {
             continue;
         }
         let (node, link) = (&task.node_id, session.link(&task.node_id)?);
-        if let Some(home) = former_home(session, member, task) {
-            say(&format!(
-                "  Swarm has restarted {}.{} on {} meanwhile; it goes on with its data on {}",
-                member.name(),
-                task.slot,
-                link.name,
-                session.journal.host_name(&home)
-            ));
-            member.homes.insert(slot, home);
-            continue;
-        }
         member.homes.extend((slot > 0).then(|| (slot, node.clone())));
         if has_ended(task) {
             continue;
         }
         let details = link.container(container).await?;
-        for mount in items(&details["Mounts"]).filter(|it| it["Type"] == "volume") {
-            let (volume, target) =
-                (text(&mount["Name"]).to_owned(), text(&mount["Destination"]).to_owned());
-            let is_named = |it: &Value| {
-                Path::new(text(&it["Target"])) == Path::new(&target)
-                    && !text(&it["Source"]).is_empty()
-            };
-            if items(&details["HostConfig"]["Mounts"]).any(is_named) {
-                continue;
+        let volumes = anonymous_volumes(&details);
+        if task.id != now.id {
+            check_restart(session, member, now, &details).await?;
+            if !volumes.is_empty() || *node != now.node_id && member.is_tied_to_nodes() {
+                say(&format!(
+                    "  Swarm has restarted {} meanwhile; it goes on with its earlier data on {}",
+                    member.name(),
+                    link.name
+                ));
             }
+        } else if details.is_null() {
+            return Ok(Some(format!("a task of {} is being replaced", member.name())));
+        }
+        for (volume, target) in volumes {
             let inode = match known.iter().find(|it| it.volume == volume) {
                 Some(known) => Some(known.inode),
                 None => link.ask(Request::Inode(volume.clone())).await?,
@@ -110,11 +116,36 @@ async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<
     Ok(None)
 }
 
-/// The node on which the task's slot had its data when this run began, if that is another. The pause
-/// of an earlier group can make a task fail, and Swarm starts the next one anywhere.
-fn former_home(session: &Session, member: &Member, task: &Task) -> Option<String> {
-    let node = data_nodes(&session.snapshot.tasks, &member.id).remove(&task.slot);
-    node.filter(|it| *it != task.node_id && session.links.contains_key(it))
+/// The names and targets of a container's anonymous volumes.
+fn anonymous_volumes(container: &Value) -> Vec<(String, String)> {
+    let volumes = items(&container["Mounts"]).filter(|it| it["Type"] == "volume");
+    let all = volumes.map(|it| (text(&it["Name"]).to_owned(), text(&it["Destination"]).to_owned()));
+    let is_named = |target: &str| {
+        items(&container["HostConfig"]["Mounts"]).any(|it| {
+            Path::new(text(&it["Target"])) == Path::new(target) && !text(&it["Source"]).is_empty()
+        })
+    };
+    all.filter(|(_, target)| !is_named(target)).collect()
+}
+
+/// Swarm keeps only a few ended containers, and deletes the anonymous volumes of the others.
+async fn check_restart(
+    session: &Session,
+    member: &Member,
+    now: &Task,
+    first_container: &Value,
+) -> anyhow::Result<()> {
+    let place = container_of(now).zip(session.links.get(&now.node_id));
+    let Some((container, link)) = place.filter(|_| first_container.is_null()) else {
+        return Ok(());
+    };
+    let details = link.container(container).await?;
+    anonymous_volumes(&details).first().map_or(Ok(()), |(_, target)| {
+        Err(anyhow::anyhow!(
+            "Swarm has restarted {} since this run began, and has deleted its anonymous volume at {target}",
+            member.name()
+        ))
+    })
 }
 
 pub async fn name_volumes(session: &Session, group: usize) -> anyhow::Result<()> {

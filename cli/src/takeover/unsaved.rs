@@ -51,7 +51,7 @@ async fn may_lose_memory(session: &Session, task: &Task) -> anyhow::Result<bool>
     let place = container_of(task).zip(session.links.get(&task.node_id));
     let has_log = task.spec.mounts().any(|it| is_compacted(&task.spec, &it.target));
     let Some((container, link)) = place.filter(|_| !has_log) else { return Ok(false) };
-    let details = link.get(Socket::Engine, &format!("/containers/{container}/json")).await?;
+    let details = link.container(container).await?;
     if !items(&details["Mounts"]).any(|it| it["RW"] == true && it["Type"] != "tmpfs") {
         return Ok(false);
     }
