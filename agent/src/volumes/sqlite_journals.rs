@@ -17,7 +17,7 @@ use model::wire::orders::TaskOrder;
 use model::wire::volumes::JobError;
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use rustix::io::Errno;
-use serde_json::Value;
+use serde_json::{Value, json};
 use transport::client::{encoded, full};
 use transport::image_archive::streamed;
 use xxhash_rust::xxh3::Xxh3;
@@ -102,7 +102,10 @@ async fn inspect(engine: &Engine, id: &str) -> Result<(Value, Vec<Database>)> {
 
 /// Those whose journals do not lie beside the host's file while the container runs.
 fn databases(container: &Value) -> Vec<Database> {
-    let mounts = || container["Mounts"].as_array().into_iter().flatten();
+    // The engine lists those of Compose's `tmpfs` apart.
+    let tmpfs = container["HostConfig"]["Tmpfs"].as_object().into_iter().flat_map(|it| it.keys());
+    let tmpfs = Vec::from_iter(tmpfs.map(|it| json!({"Type": "tmpfs", "Destination": it})));
+    let mounts = || container["Mounts"].as_array().into_iter().flatten().chain(&tmpfs);
     let anonymous = model::anonymous::of_container(container);
     let place = |file: &Path, target: &str| {
         let directory = Path::new(target).parent()?;
@@ -140,6 +143,9 @@ async fn upload(engine: &Engine, id: &str) -> Result<Given> {
                     file.display()
                 )));
             }
+            if journal_place == JournalPlace::OtherMount {
+                check_no_journal(engine, id, &file, &target).await?;
+            }
             let file = file.clone();
             blocking(move || note_content(&file)).await?;
         }
@@ -175,6 +181,24 @@ fn check_journals_fit(file: &Path) -> Result<()> {
             "{file} was changed or copied apart from its SQLite journal. If it is another database, or anything has written to it without that journal, move {journal} away. Only if both were copied from one state, run `touch -r {file} {journal}`"
         )))
     })
+}
+
+/// The host's journal must not overwrite one that an earlier task has left in a volume.
+async fn check_no_journal(engine: &Engine, id: &str, file: &Path, target: &str) -> Result<()> {
+    for suffix in Vec::from_iter(kept(file)) {
+        let path = format!("/containers/{id}/archive?path={}{suffix}", encoded(target));
+        match engine.open(Method::HEAD, &path, full("")).await {
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error.into()),
+            Ok(_) => {
+                return Err(permanent(format!(
+                    "there are two SQLite journals: {}, and {target}{suffix} in the volume around it; move one of them away",
+                    journal(file, suffix).display()
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Two containers would have a write-ahead log each, and overwrite each other's commits.
@@ -311,8 +335,6 @@ fn time(container: &Value, key: &str) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     const HEADER: &str = "SQLite format 3\0\x10\0\x02";
@@ -340,6 +362,8 @@ mod tests {
             let found = databases(&json!({"Mounts": [mounts[0], around]}));
             assert_eq!(found[0].journal_place, place);
         }
+        let short = json!({"Mounts": [mounts[0]], "HostConfig": {"Tmpfs": {"/alone": ""}}});
+        assert_eq!(databases(&short)[0].journal_place, JournalPlace::Tmpfs);
         assert!(check_alone(&database, &running).is_err());
         assert!(check_alone(&database, &json!([running[1]])).is_ok());
         Ok(())

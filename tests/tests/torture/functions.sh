@@ -95,6 +95,11 @@ deploy_redis() { # stack, the server's options, flags...
   swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s "${@:3}"
 }
 
+deploy_with_tmpfs() { # stack, paths
+  echo "services: {app: {image: 'swarm-demo/python:1', init: true, command: [sleep, '1000'], tmpfs: [$2]}}" >"../$1.yml"
+  swarmctl deploy "$1" -c "../$1.yml" --resolve-image never --timeout 150s
+}
+
 deploy_two_databases() { # stack: one has its directory inside of the other's
   echo "{services: {cache: {image: 'swarm-demo/redis:1', restart: always, entrypoint: redis-server, volumes: ['./$1.d:/data']},
     db: {image: 'swarm-demo/python:1', init: true, restart: always, command: [sleep, '1000'],

@@ -67,6 +67,7 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
             ));
         }
     }
+    found.extend(started_elsewhere(state, spec));
     if spec.kind == OperationKind::Revert && !level3::omits_generations(state) {
         found.extend(emptied(state, spec).map(|it| {
             format!(
@@ -90,6 +91,21 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
     }
     found.dedup();
     found
+}
+
+/// A replica whose data was given up starts anywhere, also while a restore for it is on its way.
+fn started_elsewhere(state: &State, spec: &OperationSpec) -> Option<String> {
+    let OperationKind::Restore { replica, rehearsal: None, .. } = &spec.kind else { return None };
+    let mut copies = spec.volumes.iter().flat_map(|it| state.volumes_named(it));
+    let used = copies.find(|copy| {
+        spec.nodes().all(|it| it != copy.node)
+            && is_ready(state, copy.node)
+            && copy.claim(&replica.service, replica.slot).is_some_and(|it| it.writes && it.in_use)
+    })?;
+    Some(format!(
+        "{replica} has started on {} meanwhile, and would not get the data; restore it again",
+        used.hostname
+    ))
 }
 
 /// The engine mounts such a volume only while a container uses it.
