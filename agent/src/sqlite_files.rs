@@ -1,9 +1,11 @@
 //! Recognises SQLite databases by their header, and finds the journals that were kept for them.
 
 use std::fs::{self, File};
-use std::io::Read as _;
+use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+
+use xxhash_rust::xxh3::Xxh3;
 
 const MAGIC: &[u8; 16] = b"SQLite format 3\0";
 /// The write version of a database with a write-ahead log.
@@ -39,4 +41,15 @@ pub(crate) fn journal(file: &Path, suffix: &str) -> PathBuf {
 /// Whether the file has a journal here, or is in WAL mode and so may have one in a container.
 pub(crate) fn may_have_journal(file: &Path) -> bool {
     write_version(file) == Some(WAL) || kept(file).next().is_some()
+}
+
+/// Of a database's or a journal's content.
+pub(crate) fn digest(file: &Path) -> io::Result<[u8; 16]> {
+    let (mut file, mut hasher, mut buffer) = (File::open(file)?, Xxh3::new(), vec![0; 1 << 16]);
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return Ok(hasher.digest128().to_le_bytes()),
+            length => hasher.update(&buffer[..length]),
+        }
+    }
 }

@@ -6,6 +6,9 @@ use derive_more::Display;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+/// Maps in which an entry counts even if its value is empty.
+const SETS_OF_KEYS: [&str; 2] = ["Labels", "Tmpfs"];
+
 /// One difference inside an object.
 #[derive(Clone, Debug, PartialEq, Serialize, Display)]
 #[display("{path}: {} -> {}", shown(before), shown(after))]
@@ -16,6 +19,13 @@ pub struct KeyChange {
     pub before: Option<Value>,
     /// Absent: the key is removed.
     pub after: Option<Value>,
+}
+
+impl KeyChange {
+    fn new(path: String, before: &Value, after: &Value) -> KeyChange {
+        let set = |value: &Value| (!value.is_null()).then(|| value.clone());
+        KeyChange { path, before: set(before), after: set(after) }
+    }
 }
 
 /// How lists are compared.
@@ -37,7 +47,8 @@ pub fn differences(before: &Value, after: &Value, path: &str, lists: Lists) -> V
 }
 
 fn compare(path: &str, before: &Value, after: &Value, lists: Lists, found: &mut Vec<KeyChange>) {
-    if before == after || (is_unset(before) && is_unset(after)) {
+    let parent = path.rsplit('.').next().unwrap_or_default();
+    if before == after || is_unset_at(parent, before) && is_unset_at(parent, after) {
         return;
     }
     match (before, after) {
@@ -45,7 +56,12 @@ fn compare(path: &str, before: &Value, after: &Value, lists: Lists, found: &mut 
             let objects = [before, after].into_iter().filter_map(Value::as_object);
             for key in BTreeSet::from_iter(objects.flat_map(Map::keys)) {
                 let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-                compare(&path, &before[key], &after[key], lists, found);
+                let (before, after) = (&before[key], &after[key]);
+                if SETS_OF_KEYS.contains(&parent) && before != after {
+                    found.push(KeyChange::new(path, before, after));
+                } else {
+                    compare(&path, before, after, lists, found);
+                }
             }
         }
         (Value::Array(before), Value::Array(after))
@@ -55,11 +71,13 @@ fn compare(path: &str, before: &Value, after: &Value, lists: Lists, found: &mut 
                 compare(&format!("{path}[{index}]"), before, after, lists, found);
             }
         }
-        (before, after) => {
-            let set = |value: &Value| (!value.is_null()).then(|| value.clone());
-            found.push(KeyChange { path: path.to_owned(), before: set(before), after: set(after) });
-        }
+        (before, after) => found.push(KeyChange::new(path.to_owned(), before, after)),
     }
+}
+
+fn is_unset_at(key: &str, value: &Value) -> bool {
+    let entries = value.as_object().filter(|_| SETS_OF_KEYS.contains(&key));
+    entries.map_or_else(|| is_unset(value), Map::is_empty)
 }
 
 /// Whether a value is equivalent to an absent one.
@@ -71,7 +89,7 @@ pub fn is_unset(value: &Value) -> bool {
         Value::Number(number) => number.as_f64() == Some(0.0),
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
-        Value::Object(map) => map.values().all(is_unset),
+        Value::Object(map) => map.iter().all(|(key, value)| is_unset_at(key, value)),
     }
 }
 
@@ -102,6 +120,16 @@ mod tests {
         assert_eq!(paths(Lists::Whole), ["A.B", "H.J", "I"]);
         assert_eq!(paths(Lists::ByItem), ["A.B", "H.J", "I[1]"]);
         assert_eq!(differences(&old, &old, "", Lists::Whole), []);
+    }
+
+    #[test]
+    fn label_or_tmpfs_without_a_value_counts() {
+        let new = json!({"A": {"Labels": {"a.b": ""}, "Tmpfs": {"/t": ""}}, "Labels": {}});
+        let changes = differences(&json!({}), &new, "", Lists::Whole);
+        assert_eq!(
+            Vec::from_iter(changes.iter().map(|it| &it.path)),
+            ["A.Labels.a.b", "A.Tmpfs./t"]
+        );
     }
 
     #[test]

@@ -229,6 +229,12 @@ def move_data_of_a_stopped_service() -> None:
     run("m1", f"{SWARM} node update --label-add archive=yes w1")
 
 
+def image_that_is_gone(accepted: str) -> None:
+    run("w2", f"{SWARM} tag {BOX} localhost/spare:1; {SWARM} rmi {BOX}")
+    refused(f"--back {accepted}", "--accept image:", code=1)
+    run("w2", f"{SWARM} tag localhost/spare:1 {BOX}")
+
+
 def scenario(seed: int) -> None:
     draw = random.Random(seed)
     has_paused, has_fussy, replaces_secret, removes = (draw.random() < 0.6 for _ in range(4))
@@ -301,6 +307,8 @@ def scenario(seed: int) -> None:
         run("w1", "mv /var/ready /var/away")
         refused("--back " + "".join(f" --accept {it}" for it in losses), "mounts /var/ready in the Swarm", code=1)
         run("w1", "mv /var/away /var/ready")
+    else:
+        image_that_is_gone("".join(f" --accept {it}" for it in losses))
     inside("shaky", "touch /data/fail")
     for volume, host in parts.items():
         run(host, f"touch /var/lib/docker/volumes/{volume}/_data/fail")

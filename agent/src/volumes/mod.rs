@@ -29,6 +29,7 @@ mod retention;
 pub(crate) mod rivals;
 mod rsync;
 pub(crate) mod sqlite_journals;
+mod sqlite_pairing;
 mod staging;
 mod stamper;
 mod survey;

@@ -20,26 +20,32 @@ use rustix::io::Errno;
 use serde_json::{Value, json};
 use transport::client::{encoded, full};
 use transport::image_archive::streamed;
-use xxhash_rust::xxh3::Xxh3;
 
 use super::engine::Engine;
 use super::error::{Result, blocking, permanent};
 use super::relay::reader_of;
+use super::sqlite_pairing;
 use crate::disk;
 use crate::engine::Docker;
-use crate::sqlite_files::{SUFFIXES, WAL, is_database, journal, kept, write_version};
+use crate::sqlite_files::{SUFFIXES, WAL, digest, is_database, journal, kept, write_version};
 
 /// The extended attribute of [`note_content`].
 const CONTENT: &str = "trusted.swarmctl.content";
 
 /// Journals that a container has got. The host's are out of date once it has started.
 #[derive(Default)]
-pub(crate) struct Given(Vec<PathBuf>);
+pub(crate) struct Given {
+    journals: Vec<PathBuf>,
+    databases: Vec<PathBuf>,
+}
 
 impl Given {
     pub(crate) fn remove_from_host(self) {
-        for (path, error) in self.0.iter().filter_map(|it| Some((it, disk::remove(it).err()?))) {
-            tracing::warn!(path = %path.display(), %error, "cannot remove an SQLite journal");
+        self.databases.iter().for_each(|it| sqlite_pairing::forget(it));
+        for path in &self.journals {
+            if let Err(error) = disk::remove(path) {
+                tracing::warn!(path = %path.display(), %error, "cannot remove an SQLite journal");
+            }
         }
     }
 }
@@ -80,13 +86,19 @@ struct Database {
 }
 
 /// What has the directory of a [`Database`] in its container.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum JournalPlace {
     /// Its own layer, or an anonymous volume.
     Container,
-    /// A volume, or another directory than the file's own.
-    OtherMount,
+    /// A volume, or another directory than the file's own. With the host's path of the mount point.
+    OtherMount(PathBuf),
     Tmpfs,
+}
+
+impl JournalPlace {
+    fn mount_point(&self) -> Option<&Path> {
+        if let JournalPlace::OtherMount(path) = self { Some(path) } else { None }
+    }
 }
 
 /// The container and its [`databases`]. One that was removed has none.
@@ -112,12 +124,16 @@ fn databases(container: &Value) -> Vec<Database> {
         let points = mounts().filter_map(|it| Some((it, it["Destination"].as_str()?)));
         let around = points.filter(|it| directory.starts_with(it.1)).max_by_key(|it| it.1.len());
         let Some((mount, point)) = around else { return Some(JournalPlace::Container) };
-        let source = Path::new(mount["Source"].as_str().unwrap_or_default());
+        let asked = container["HostConfig"]["Mounts"].as_array().into_iter().flatten();
+        let subpath = asked.filter(|it| it["Target"] == point);
+        let subpath = subpath.filter_map(|it| it["VolumeOptions"]["Subpath"].as_str()).next();
+        let on_host = Path::new(mount["Source"].as_str().unwrap_or_default())
+            .join(subpath.unwrap_or_default())
+            .join(Path::new(target).strip_prefix(point).ok()?);
         match mount["Type"].as_str() {
             Some("tmpfs") => Some(JournalPlace::Tmpfs),
             _ if anonymous.iter().any(|it| it.path == point) => Some(JournalPlace::Container),
-            _ if source.join(Path::new(target).strip_prefix(point).ok()?) == file => None,
-            _ => Some(JournalPlace::OtherMount),
+            _ => (on_host != file).then_some(JournalPlace::OtherMount(on_host)),
         }
     };
     let found = mounts().filter(|it| it["Type"] == "bind" && it["RW"] == true).filter_map(|it| {
@@ -132,10 +148,21 @@ async fn upload(engine: &Engine, id: &str) -> Result<Given> {
     let ((container, found), mut given) = (inspect(engine, id).await?, Given::default());
     let is_new = container["State"]["Status"] == "created";
     for Database { file, target, journal_place } in found {
-        if is_new && journal_place != JournalPlace::OtherMount {
-            check_journals_fit(&file)?;
-            check_alone(&file, &engine.get("/containers/json").await?)?;
+        let around = journal_place.mount_point();
+        if is_new {
+            let (database, mount_point) = (file.clone(), around.map(Path::to_owned));
+            let paired = blocking(move || sqlite_pairing::check(&database, mount_point.as_deref()));
+            // In this order, because a container that starts meanwhile changes the journal.
+            let (paired, running) = (paired.await, engine.get("/containers/json").await?);
+            if user_of(&file, &running, |_| true).is_none() {
+                paired?;
+            }
+            if around.is_none() {
+                check_journals_fit(&file)?;
+                check_alone(&file, &running)?;
+            }
         }
+        given.databases.push(file.clone());
         if is_new && kept(&file).next().is_some() {
             if journal_place == JournalPlace::Tmpfs {
                 return Err(permanent(format!(
@@ -143,16 +170,14 @@ async fn upload(engine: &Engine, id: &str) -> Result<Given> {
                     file.display()
                 )));
             }
-            if journal_place == JournalPlace::OtherMount {
-                check_no_journal(engine, id, &file, &target).await?;
-            }
+            around.map_or(Ok(()), |it| check_no_journal(&file, it))?;
             let file = file.clone();
             blocking(move || note_content(&file)).await?;
         }
         let (directory, name) = target.rsplit_once('/').unwrap_or_default();
         let path = format!("/containers/{id}/archive?path={}/", encoded(directory));
         for suffix in Vec::from_iter(kept(&file)) {
-            given.0.push(journal(&file, suffix));
+            given.journals.push(journal(&file, suffix));
             // An earlier start has gone unanswered.
             if !is_new {
                 continue;
@@ -184,33 +209,33 @@ fn check_journals_fit(file: &Path) -> Result<()> {
 }
 
 /// The host's journal must not overwrite one that an earlier task has left in a volume.
-async fn check_no_journal(engine: &Engine, id: &str, file: &Path, target: &str) -> Result<()> {
-    for suffix in Vec::from_iter(kept(file)) {
-        let path = format!("/containers/{id}/archive?path={}{suffix}", encoded(target));
-        match engine.open(Method::HEAD, &path, full("")).await {
-            Err(error) if error.is_not_found() => {}
-            Err(error) => return Err(error.into()),
-            Ok(_) => {
-                return Err(permanent(format!(
-                    "there are two SQLite journals: {}, and {target}{suffix} in the volume around it; move one of them away",
-                    journal(file, suffix).display()
-                )));
-            }
-        }
-    }
-    Ok(())
+fn check_no_journal(file: &Path, mount_point: &Path) -> Result<()> {
+    kept(file).find(|it| journal(mount_point, it).exists()).map_or(Ok(()), |suffix| {
+        Err(permanent(format!(
+            "there are two SQLite journals, {} and {}; move one of them away",
+            journal(file, suffix).display(),
+            journal(mount_point, suffix).display()
+        )))
+    })
+}
+
+/// The name of a running container that has the file, with its journal in such a place.
+fn user_of<'a>(
+    file: &Path,
+    running: &'a Value,
+    is_place: fn(&JournalPlace) -> bool,
+) -> Option<&'a str> {
+    let uses = |it: &Database| it.file == file && is_place(&it.journal_place);
+    let found = running.as_array()?.iter().find(|it| databases(it).iter().any(uses))?;
+    Some(found["Names"][0].as_str().unwrap_or_default().trim_start_matches('/'))
 }
 
 /// Two containers would have a write-ahead log each, and overwrite each other's commits.
 fn check_alone(file: &Path, running: &Value) -> Result<()> {
-    let has_own_journal =
-        |it: &Database| it.file == file && it.journal_place != JournalPlace::OtherMount;
-    let mut all =
-        running.as_array().into_iter().flatten().filter(|_| write_version(file) == Some(WAL));
-    all.find(|it| databases(it).iter().any(has_own_journal)).map_or(Ok(()), |other| {
+    let other = user_of(file, running, |it| it.mount_point().is_none());
+    other.filter(|_| write_version(file) == Some(WAL)).map_or(Ok(()), |other| {
         Err(permanent(format!(
-            "container {} uses {}, an SQLite file in WAL mode that two containers cannot share; mount its directory instead",
-            other["Names"][0].as_str().unwrap_or_default().trim_start_matches('/'),
+            "container {other} uses {}, an SQLite file in WAL mode that two containers cannot share; mount its directory instead",
             file.display()
         )))
     })
@@ -218,8 +243,17 @@ fn check_alone(file: &Path, running: &Value) -> Result<()> {
 
 async fn download(engine: &Engine, id: &str) -> Result<()> {
     let (container, files) = inspect(engine, id).await?;
-    let ending = files.into_iter().filter(|it| it.journal_place == JournalPlace::Container);
-    for Database { file, target, .. } in ending {
+    for Database { file, target, journal_place } in files {
+        match journal_place {
+            JournalPlace::Container => {}
+            // One that was rejected must not vouch for the journal that it has found.
+            JournalPlace::OtherMount(mount_point) if time(&container, "StartedAt").is_some() => {
+                let ended = time(&container, "FinishedAt");
+                blocking(move || sqlite_pairing::note(&file, &mount_point, ended)).await?;
+                continue;
+            }
+            JournalPlace::OtherMount(_) | JournalPlace::Tmpfs => continue,
+        }
         let found = fs::metadata(&file)?;
         let at = |time: io::Result<_>| time.ok().and_then(|it| Timestamp::try_from(it).ok());
         if at(found.created()) > time(&container, "StartedAt")
@@ -275,16 +309,6 @@ fn note_content(file: &Path) -> io::Result<()> {
 fn has_noted_content(file: &Path) -> io::Result<bool> {
     let mut noted = [0; 16];
     Ok(getxattr(file, CONTENT, &mut noted[..]).is_ok() && noted == digest(file)?)
-}
-
-fn digest(file: &Path) -> io::Result<[u8; 16]> {
-    let (mut file, mut hasher, mut buffer) = (File::open(file)?, Xxh3::new(), vec![0; 1 << 16]);
-    loop {
-        match file.read(&mut buffer)? {
-            0 => return Ok(hasher.digest128().to_le_bytes()),
-            length => hasher.update(&buffer[..length]),
-        }
-    }
 }
 
 /// Puts the journals of the archive's database `name` beside `file`, if they were written in the
@@ -356,10 +380,14 @@ mod tests {
         let running = json!([{"Mounts": mounts}, {"Mounts": mounts[1..]}]);
         let found = Vec::from_iter(databases(&running[0]).into_iter().map(|it| it.target));
         assert_eq!(found, ["/alone/app.db"]);
-        for (kind, place) in [("volume", JournalPlace::OtherMount), ("tmpfs", JournalPlace::Tmpfs)]
-        {
-            let around = json!({"Type": kind, "Name": "uploads", "Destination": "/alone"});
-            let found = databases(&json!({"Mounts": [mounts[0], around]}));
+        for (kind, place) in [
+            ("volume", JournalPlace::OtherMount("/v/part/app.db".into())),
+            ("tmpfs", JournalPlace::Tmpfs),
+        ] {
+            let around =
+                json!({"Type": kind, "Name": "uploads", "Source": "/v", "Destination": "/alone"});
+            let asked = json!({"Mounts": [{"Source": "uploads", "Target": "/alone", "VolumeOptions": {"Subpath": "part"}}]});
+            let found = databases(&json!({"Mounts": [mounts[0], around], "HostConfig": asked}));
             assert_eq!(found[0].journal_place, place);
         }
         let short = json!({"Mounts": [mounts[0]], "HostConfig": {"Tmpfs": {"/alone": ""}}});
@@ -397,6 +425,10 @@ mod tests {
         fs::set_permissions(&file, Permissions::from_mode(0o600))?;
         assert_eq!(Vec::from_iter(kept(&file)), ["-wal"]);
         assert!(check_complete(&file).is_err() && check_journals_fit(&file).is_ok());
+        let mount_point = home.path().join("around");
+        assert!(check_no_journal(&file, &mount_point).is_ok());
+        fs::write(journal(&mount_point, "-wal"), "later rows")?;
+        assert!(check_no_journal(&file, &mount_point).is_err());
         set_back(&wal)?;
         assert!(check_journals_fit(&file).is_err());
         Ok(())

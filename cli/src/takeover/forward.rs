@@ -117,7 +117,7 @@ async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<
 }
 
 /// The names and targets of a container's anonymous volumes.
-fn anonymous_volumes(container: &Value) -> Vec<(String, String)> {
+pub fn anonymous_volumes(container: &Value) -> Vec<(String, String)> {
     let volumes = items(&container["Mounts"]).filter(|it| it["Type"] == "volume");
     let all = volumes.map(|it| (text(&it["Name"]).to_owned(), text(&it["Destination"]).to_owned()));
     let is_named = |target: &str| {

@@ -91,6 +91,9 @@ pub struct Member {
     /// By the Swarm's own slots: the nodes with its data when the takeover was planned.
     #[serde(default)]
     pub planned: BTreeMap<u64, String>,
+    /// The ids of the tasks that ran then.
+    #[serde(default)]
+    pub planned_tasks: BTreeSet<String>,
     pub anonymous: Vec<AnonymousVolume>,
     /// How many tasks ran before the move.
     pub running: usize,

@@ -256,7 +256,7 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
         accepted: args.accept.clone(),
         limit,
         pause_began: None,
-        stray_pause: Duration::ZERO,
+        stray_pauses: strays::PAUSES,
     };
     let outcome = runner::run(&mut session, progress, is_new, !args.yes, args.keep_failed).await;
     session.journal.strays.iter().for_each(|it| api::say(it));

@@ -11,7 +11,7 @@ use model::takeover;
 use super::findings::Findings;
 use super::journal::{Host, InSwarm, Journal, Member, Ports};
 use super::snapshot::{
-    Snapshot, container_of, data_nodes, has_ended, is_running, is_wanted, live, slots,
+    Snapshot, container_of, data_nodes, has_ended, is_running, is_started, is_wanted, live, slots,
 };
 use super::steps::Progress;
 use super::{exclusive, groups, specs};
@@ -293,6 +293,12 @@ fn member(swarm: &Snapshot, service: &Service, found: &mut Findings) -> Member {
         in_swarm: if is_completed { InSwarm::Completed } else { InSwarm::Untouched },
         job_iteration: service.job_status.as_ref().map(|it| it.job_iteration.index),
         planned: data_nodes(&swarm.tasks, &service.id),
+        planned_tasks: live(&swarm.tasks, &service.id)
+            .filter(|it| {
+                service.job_status.is_none() && !specs::is_cron_job(&service.spec) && is_started(it)
+            })
+            .map(|it| it.id.clone())
+            .collect(),
         ..Member::default()
     }
 }

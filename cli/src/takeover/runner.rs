@@ -113,8 +113,12 @@ async fn ask_hosts(session: &Session, direction: Direction) -> anyhow::Result<Fi
             found = unsaved::check(session).await?;
             sources::check_paths(session, &mut found).await?;
             sources::check_copies(session, &mut found).await?;
+            sources::check_anonymous(session, &mut found).await?;
         }
-        Direction::Back => sources::check_former_paths(session, &mut found).await?,
+        Direction::Back => {
+            sources::check_former(session, &mut found).await?;
+            unsaved::check_back(session, &mut found).await?;
+        }
         Direction::Finish => {}
     }
     Ok(found)

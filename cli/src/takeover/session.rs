@@ -10,6 +10,7 @@ use model::automation::Schedule;
 use model::spec::{Availability, Protocol};
 use model::takeover;
 use serde_json::Value;
+use transport::backoff::Backoff;
 
 use super::api::{self, items, say, text, until};
 use super::helpers::{Helpers, Place};
@@ -46,8 +47,8 @@ pub struct Session {
     /// For each wait.
     pub limit: Duration,
     pub pause_began: Option<Instant>,
-    /// The last wait before a service with a stray replica was started again.
-    pub stray_pause: Duration,
+    /// Before a service with a stray replica is started again.
+    pub stray_pauses: Backoff,
 }
 
 impl Session {

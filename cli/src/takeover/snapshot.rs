@@ -82,12 +82,8 @@ impl Snapshot {
     pub async fn ask_registries(&mut self, swarm: &Client, logins: &Logins) {
         let images: BTreeSet<&str> = self.images().filter(|it| it.contains('@')).collect();
         let asked = futures_util::stream::iter(images).map(async |image| {
-            let (login, path) = (logins.header(image), format!("/distribution/{image}/json"));
-            let headers = Vec::from_iter(login.as_deref().map(|it| (HEADER, it)));
-            let call = swarm.send(http::Method::GET, &path, &headers, Bytes::new());
-            let error = tokio::time::timeout(REGISTRY_TIMEOUT, call).await.ok()?.err()?;
-            let text = error.to_string().to_lowercase();
-            AUTH_ERRORS.iter().any(|it| text.contains(it)).then(|| registry_of(image).to_owned())
+            let answer = ask_registry(swarm, image, logins.header(image)).await;
+            (answer == RegistryAnswer::Denied).then(|| registry_of(image).to_owned())
         });
         let closed: Vec<Option<String>> = asked.buffer_unordered(16).collect().await;
         self.closed_registries = closed.into_iter().flatten().collect();
@@ -104,6 +100,31 @@ impl Snapshot {
     pub fn is_ready(&self, node: &str) -> bool {
         self.nodes.iter().any(|it| it.id == node && it.status.state == "ready")
     }
+}
+
+#[derive(PartialEq, Eq)]
+enum RegistryAnswer {
+    Found,
+    Denied,
+    Failed,
+}
+
+async fn ask_registry(swarm: &Client, image: &str, login: Option<String>) -> RegistryAnswer {
+    let path = format!("/distribution/{image}/json");
+    let headers = Vec::from_iter(login.as_deref().map(|it| (HEADER, it)));
+    let call = swarm.send(http::Method::GET, &path, &headers, Bytes::new());
+    let is_denial = |text: String| AUTH_ERRORS.iter().any(|it| text.to_lowercase().contains(it));
+    match tokio::time::timeout(REGISTRY_TIMEOUT, call).await {
+        Ok(Ok(_)) => RegistryAnswer::Found,
+        Ok(Err(error)) if is_denial(error.to_string()) => RegistryAnswer::Denied,
+        _ => RegistryAnswer::Failed,
+    }
+}
+
+/// Swarm may have a login for an image that it has pinned. Docker Hub also denies one that it lacks.
+pub async fn may_be_pulled(swarm: &Client, image: &str) -> bool {
+    let answer = ask_registry(swarm, image, None).await;
+    answer == RegistryAnswer::Found || answer == RegistryAnswer::Denied && image.contains('@')
 }
 
 pub fn image_of(task: &TaskSpec) -> &str {

@@ -1,6 +1,6 @@
-//! Asks the hosts for the sources of mounts, which the plan cannot see through the Swarm.
+//! Asks the hosts for the sources of mounts and for images, which the plan cannot see through the Swarm.
 
-use model::api::Backup;
+use model::api::{Backup, Task};
 use model::spec::TaskSpec;
 use model::storage::directory;
 use model::takeover;
@@ -8,11 +8,12 @@ use model::takeover;
 use super::api::say;
 use super::back::current_homes;
 use super::findings::Findings;
+use super::forward::anonymous_volumes;
 use super::homes::objection;
-use super::host::Request;
+use super::host::{Request, Socket};
 use super::journal::InSwarm;
 use super::session::Session;
-use super::snapshot::{container_of, is_started, slots};
+use super::snapshot::{container_of, image_of, is_started, live, may_be_pulled, slots};
 
 /// A container outlives the paths that it has mounted. Its successor would start on neither side.
 pub async fn check_paths(session: &Session, found: &mut Findings) -> anyhow::Result<()> {
@@ -32,8 +33,8 @@ pub async fn check_paths(session: &Session, found: &mut Findings) -> anyhow::Res
     Ok(())
 }
 
-/// On the way back, the Swarm's specs may name paths that the new cluster's no longer do.
-pub async fn check_former_paths(session: &Session, found: &mut Findings) -> anyhow::Result<()> {
+/// On the way back, the Swarm's specs may name paths and images that the new cluster's no longer do.
+pub async fn check_former(session: &Session, found: &mut Findings) -> anyhow::Result<()> {
     let (journal, swarm) = (&session.journal, &session.snapshot);
     // The cluster may be half formed, or half removed.
     let records = session.cluster.get::<Backup>("/backup").await.ok().map(|it| it.volumes);
@@ -45,22 +46,61 @@ pub async fn check_former_paths(session: &Session, found: &mut Findings) -> anyh
         let homes = homes.range(..=takeover::count(&member.original).unwrap_or(0));
         let allowed =
             session.links.iter().filter(|it| objection(journal, swarm, member, it.0).is_none());
+        // Swarm tries another node for a task that is not tied to its own.
+        let needs = |lacking: Vec<&String>, is_tied: bool| {
+            let is_everywhere = lacking.len() == allowed.clone().count();
+            let is_home = |id: &String| is_tied && homes.clone().any(|it| it.1 == id);
+            let needed = lacking.into_iter().filter(|it| is_everywhere || is_home(it));
+            let names = Vec::from_iter(needed.map(|it| journal.host_name(it)));
+            (!names.is_empty()).then(|| names.join(", "))
+        };
         for path in paths(&member.original.task_template) {
             let mut lacking = Vec::new();
             for (id, link) in allowed.clone() {
                 if !link.ask::<bool>(Request::Exists(path.to_owned())).await? {
-                    lacking.push((id, &*link.name));
+                    lacking.push(id);
                 }
             }
-            if lacking.len() < allowed.clone().count() {
-                lacking.retain(|(id, _)| homes.clone().any(|it| it.1 == *id));
-            }
-            if !lacking.is_empty() {
-                found.obstacles.push(format!(
-                    "{0} mounts {path} in the Swarm, which is missing on {1}; put it there, or `docker service rm {0}` in the Swarm",
+            found.obstacles.extend(needs(lacking, true).map(|hosts| {
+                format!(
+                    "{0} mounts {path} in the Swarm, which is missing on {hosts}; put it there, or `docker service rm {0}` in the Swarm",
                     member.name(),
-                    Vec::from_iter(lacking.iter().map(|it| it.1)).join(", ")
-                ));
+                )
+            }));
+        }
+        let (image, mut lacking) = (image_of(&member.original.task_template), Vec::new());
+        for (id, link) in allowed.clone() {
+            if link.get(Socket::Engine, &format!("/images/{image}/json")).await?.is_null() {
+                lacking.push(id);
+            }
+        }
+        if let Some(hosts) = needs(lacking, member.is_tied_to_nodes())
+            && !may_be_pulled(&session.swarm, image).await
+        {
+            let what = format!(
+                "the Swarm would start it with {image}, which is missing on {hosts}, and no registry offers that without a login. Pull or load it there"
+            );
+            found.lose("image", member.name(), what);
+        }
+    }
+    Ok(())
+}
+
+/// Swarm gives a restarted task new anonymous volumes, and the pause of an earlier run may be the cause.
+pub async fn check_anonymous(session: &Session, found: &mut Findings) -> anyhow::Result<()> {
+    for member in session.journal.members().filter(|it| it.in_swarm == InSwarm::Untouched) {
+        let (planned, tasks) = (&member.planned_tasks, &session.snapshot.tasks);
+        let is_new = |it: &&Task| !planned.is_empty() && !planned.contains(&it.id);
+        for task in live(tasks, &member.id).filter(is_new) {
+            let place = container_of(task).zip(session.links.get(&task.node_id));
+            let Some((container, link)) = place else { continue };
+            if let Some((_, target)) = anonymous_volumes(&link.container(container).await?).first()
+            {
+                let what = format!(
+                    "Swarm has restarted it since the plan, with a new anonymous volume at {target}. The earlier one exists only as long as its ended container (`docker service ps {}`); copy what you need from there",
+                    member.name()
+                );
+                found.lose("volume", member.name(), what);
             }
         }
     }

@@ -164,6 +164,7 @@ impl Member {
             self.original = self.returned(salt);
             self.in_swarm = InSwarm::Untouched;
             self.planned.clear();
+            self.planned_tasks.clear();
             if self.original.task_template.mounts().any(Mount::is_writable_data) {
                 self.claimed = self.homes.clone();
             }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use model::api::Task;
+use transport::backoff::Backoff;
 
 use super::api::{self, say, until};
 use super::journal::{InSwarm, Journal, Member};
@@ -15,7 +16,7 @@ use super::specs;
 use crate::client::Client;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(300);
-const FIRST_PAUSE: Duration = Duration::from_secs(2);
+pub const PAUSES: Backoff = Backoff::new(Duration::from_secs(2), Duration::MAX);
 
 /// Describes each task of the service that Swarm has put apart from its data.
 pub fn of(journal: &Journal, member: &Member, tasks: &[Task]) -> Vec<String> {
@@ -77,12 +78,8 @@ pub async fn stop(session: &mut Session, group: usize) -> anyhow::Result<()> {
         Ok(tasks.iter().any(may_run).then(|| "its tasks have yet to stop".to_owned()))
     })
     .await?;
-    session.stray_pause = FIRST_PAUSE.max(session.stray_pause * 2);
-    anyhow::ensure!(
-        session.stray_pause < session.limit,
-        "the tasks of {} keep failing, so it is stopped",
-        first.name()
-    );
-    tokio::time::sleep(session.stray_pause).await;
+    let (pause, name) = (session.stray_pauses.next_delay(), first.name());
+    anyhow::ensure!(pause < session.limit, "the tasks of {name} keep failing, so it is stopped");
+    tokio::time::sleep(pause).await;
     Ok(())
 }

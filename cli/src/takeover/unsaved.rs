@@ -1,8 +1,8 @@
-//! Finds the writes that would end with a task of the Swarm: the write-ahead log of an SQLite file that
+//! Finds the writes that would end with a task: the write-ahead log of an SQLite file that
 //! is mounted alone, which lies in the container, and the memory of a Redis that gets no stop signal.
 
 use futures_util::future::try_join_all;
-use model::api::Task;
+use model::api::{Service, Task};
 use model::exclusive::{is_compacted, saves_on_exit};
 use model::spec::Mount;
 use serde_json::Value;
@@ -38,12 +38,42 @@ pub async fn check(session: &Session) -> anyhow::Result<Findings> {
             }));
         }
     }
-    let at_risk = try_join_all(tasks.iter().map(|it| may_lose_memory(session, it))).await?;
-    for (task, _) in tasks.iter().zip(at_risk).filter(|it| it.1) {
+    check_memory(session, &session.snapshot.tasks, name, &mut found).await?;
+    Ok(found)
+}
+
+/// The same for the tasks that the way back stops in the new cluster.
+pub async fn check_back(session: &Session, found: &mut Findings) -> anyhow::Result<()> {
+    // It may be half formed, or half removed.
+    let Ok(services) = session.cluster.get::<Vec<Service>>("/services").await else {
+        return Ok(());
+    };
+    let mut tasks: Vec<Task> = session.cluster.get("/tasks").await?;
+    for task in &mut tasks {
+        let mut hosts = session.journal.hosts.iter();
+        let host = hosts.find(|(_, it)| it.node.as_ref() == Some(&task.node_id));
+        task.node_id = host.map(|it| it.0.clone()).unwrap_or_default();
+    }
+    let name = |task: &Task| {
+        services.iter().find(|it| it.id == task.service_id).map_or("", |it| &*it.spec.name)
+    };
+    check_memory(session, &tasks, name, found).await
+}
+
+/// The `tasks` have the ids that their nodes have in the Swarm.
+async fn check_memory<'a>(
+    session: &Session,
+    tasks: &[Task],
+    name: impl Fn(&Task) -> &'a str,
+    found: &mut Findings,
+) -> anyhow::Result<()> {
+    let started = || tasks.iter().filter(|it| is_started(it));
+    let at_risk = try_join_all(started().map(|it| may_lose_memory(session, it))).await?;
+    for (task, _) in started().zip(at_risk).filter(|it| it.1) {
         let what = "another program has started its Redis, and may not pass the stop signal on. Without an append-only file, Redis then loses all since its last save. To keep that, stop its writes, and run `redis-cli save` in the container";
         found.lose("memory", name(task), what);
     }
-    Ok(found)
+    Ok(())
 }
 
 /// A spec shows neither what a script starts nor the volumes of its image.

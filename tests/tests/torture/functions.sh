@@ -299,10 +299,10 @@ create_writer() { # service, host, volume
     --init swarm-demo/python:1 sh -c 'date >>/data/starts; exec sleep 1000'
 }
 
-create_counter() { # service, host, file. It adds a row at each start, and never closes its database
+create_counter() { # service, host, file, flags... It adds a row at each start, and never closes its database
   echo unused | swarmctl secret create "$1" - &&
   swarmctl service create --no-resolve-image --name "$1" --constraint "node.hostname==$2" --secret "$1" --user 1000 \
-    --mount "type=bind,src=$3,dst=/tmp/app.db" --init swarm-demo/python:1 python3 -c "import sqlite3, time
+    --mount "type=bind,src=$3,dst=/tmp/app.db" "${@:4}" --init swarm-demo/python:1 python3 -c "import sqlite3, time
 db = sqlite3.connect('/tmp/app.db')
 db.executescript('pragma journal_mode=wal; create table if not exists starts (n); insert into starts values (1)')
 time.sleep(1000)"

@@ -77,6 +77,7 @@ pub(crate) fn find(
             mount.source = source;
         }
     }
+    add_new_tmpfs(&was.task, &mut will_be.task);
     let mut losses = Vec::new();
     for mount in was.task.mounts().filter(|it| is_own_data(state, old, it)) {
         let change = MountChange {
@@ -127,6 +128,22 @@ pub(crate) fn find(
         }
     }
     losses
+}
+
+/// Compose's `tmpfs` key hides files as a mount of that type does.
+fn add_new_tmpfs(was: &TaskSpec, will_be: &mut TaskSpec) {
+    let targets = |task: &TaskSpec| {
+        let engine = task.container_spec.iter().flat_map(|it| &it.engine);
+        BTreeSet::from_iter(engine.flat_map(|it| it.tmpfs.keys().map(PathBuf::from)))
+    };
+    let mut added = &targets(will_be) - &targets(was);
+    added.retain(|it| was.mounts().all(|mount| Path::new(&mount.target) != it));
+    let Some(container) = &mut will_be.container_spec else { return };
+    container.mounts.extend(added.iter().map(|it| Mount {
+        r#type: "tmpfs".to_owned(),
+        target: it.display().to_string(),
+        ..Mount::default()
+    }));
 }
 
 /// Names the data that an automatic rollback would leave. A spec that it passes over has not served,
@@ -311,7 +328,7 @@ impl Loss {
         }
         if self.is_covered() && (*source != self.mount.source || !self.is_database) {
             let (cover, way) = match source.as_str() {
-                "" => ("an anonymous volume", "leave that mount out".to_owned()),
+                "" => ("a new mount", "leave that mount out".to_owned()),
                 name => (name, format!("copy those files into {name} first")),
             };
             return format!(

@@ -132,13 +132,11 @@ impl MountChange<'_> {
                 || program(&self.was.task) == program(self.will_be))
     }
 
-    /// A new volume or empty directory inside of the mount, which hides what the service has written there.
+    /// A new mount inside of this one, which hides what the service has written there.
     fn cover(&self, expand: &dyn Fn(&str) -> String) -> Option<(String, PathBuf)> {
         let new = self.will_be.mounts().find(|it| {
             let target = Path::new(&it.target);
-            let is_unnamed = it.r#type == "volume" && it.source.is_empty();
-            (it.is_local_volume() || is_unnamed || creates_source(it))
-                && it.is_writable_data()
+            (it.r#type == "tmpfs" || it.is_writable_data() && !self.is_supplied(it))
                 && !self.is_same_place(target, target, expand)
                 && model::anonymous::parse(&it.source).is_none()
                 && mounts::directory(&it.target).is_some()
@@ -146,6 +144,15 @@ impl MountChange<'_> {
                 && innermost_mount(&self.was.task, target) == Some(self.mount)
         })?;
         Some((new.source.clone(), PathBuf::from(&new.target)))
+    }
+
+    /// Whether it is a path of the host that is known to have files, as a theme or a plugin does.
+    fn is_supplied(&self, mount: &Mount) -> bool {
+        let mut seeds = self.will_be.container_spec.iter().flat_map(|it| &it.secrets);
+        let Some(name) = mounts::directory(&mount.source) else { return false };
+        !creates_source(mount)
+            && (self.state.volumes_named(&name).any(|it| it.content == VolumeContent::Data)
+                || seeds.any(|it| it.file.as_ref().is_some_and(|it| it.name == mount.target)))
     }
 
     /// The mount that takes its place and keeps data. Logs and temporary files have none.

@@ -20,11 +20,12 @@ const PG: &str = "/var/lib/postgresql";
 const LONG: Millis = Millis::from_secs(60);
 
 /// An image, then variables and mounts. `PG` stands for PostgreSQL's home, and a directory with `+`
-/// is made if it is missing.
+/// is made if it is missing. A path alone is under Compose's key `tmpfs`.
 fn spec(name: &str, line: &str) -> Value {
     let line = line.replace(":PG", &format!(":{PG}")).replace("=PG", &format!("={PG}"));
     let (image, rest) = line.split_once(' ').unwrap_or((&line, ""));
     let (env, mounts): (Vec<_>, Vec<_>) = rest.split_whitespace().partition(|it| it.contains('='));
+    let (mounts, tmpfs): (Vec<_>, Vec<_>) = mounts.into_iter().partition(|it| it.contains(':'));
     let mounts = mounts.iter().map(|it| {
         let (source, target) = it.split_once(':').expect("a mount");
         match source.strip_suffix('+') {
@@ -34,7 +35,10 @@ fn spec(name: &str, line: &str) -> Value {
             None => json!({"Type": "volume", "Source": source, "Target": target}),
         }
     });
-    let container = json!({"Image": image, "Env": env, "Mounts": Vec::from_iter(mounts)});
+    let mut container = json!({"Image": image, "Env": env, "Mounts": Vec::from_iter(mounts)});
+    for path in tmpfs {
+        container["Engine"]["Tmpfs"][path] = "".into();
+    }
     json!({"Name": name, "TaskTemplate": {"ContainerSpec": container}})
 }
 
@@ -134,6 +138,11 @@ fn update_and_deploy_refuse_other_data_without_consent() {
         ("app a:/d", "app a:/d /b+:/d/uploads", "volume a"),
         ("app a:/d", "app a:/d a:/d/uploads", "volume a"),
         ("app a:/d", "app a:/d :/d/uploads", "volume a"),
+        ("app a:/d", "app a:/d /unknown:/d/uploads", "volume a"),
+        ("app a:/d", "app a:/d tmpfs:/d/uploads", "volume a"),
+        ("app a:/d", "app a:/d /d/uploads", "volume a"),
+        ("postgres:17 a:PG", "postgres:17 a:PG /var/lib/postgresql/data", "volume a"),
+        ("redis", "redis /data", ANONYMOUS),
         ("app /a+:/d", "app /a+:/d /a/files+:/d/uploads", "directory /a"),
         ("app a:/d", "app:2 a:/e", "volume a"),
         ("app a:/d", "app a{{.Task.Slot}}:/d", "volume a"),
@@ -183,6 +192,8 @@ fn ordinary_changes_pass() {
         ("app a:/d", "app a:/d /given:/d/theme"),
         ("app /a+:/d", "app /a+:/d /a/uploads+:/d/uploads"),
         ("app a:/cache", "app tmpfs:/cache"),
+        ("app a:/d /d/cache", "app:2 a:/d /d/cache /tmp"),
+        ("app a:/d tmpfs:/d/cache", "app:2 a:/d /d/cache"),
         ("app a:/d", "app a:/e DATA=/e"),
         ("app a:/var/log/app", "app b:/var/log/app"),
         ("app /given:/conf", "app /next:/conf"),
