@@ -84,7 +84,7 @@ pub(super) fn check(file: &Path, mount_point: Option<&Path>) -> io::Result<()> {
             "{there}{suffix} is no longer the SQLite journal of {name}. After a restore, copy that file back from the replaced volume. To give up its commits, remove it and run `touch {name}`"
         ),
         Some((suffix, _)) => format!(
-            "{name} lacks what is in its SQLite journal, {}{suffix}. Mount it as before, and run `PRAGMA wal_checkpoint(TRUNCATE)` in it first",
+            "{name} lacks what is in its SQLite journal, {}{suffix}. Mount it as before, and run `PRAGMA wal_checkpoint(TRUNCATE)` in it first. To give up those commits, run `touch {name}`",
             pairing.mount_point.display()
         ),
     }))

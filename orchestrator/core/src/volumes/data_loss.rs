@@ -42,6 +42,8 @@ pub(crate) struct Loss {
     device: Option<String>,
     /// The mount stays, but its server would load this file instead of the one that it has written.
     other_file: Option<RedisFile>,
+    /// It is a single SQLite file, which the service would reach in a way that has another journal.
+    leaves_journal: bool,
     /// Each with its host.
     copies: BTreeMap<VolumeName, String>,
     /// The source and the path in the container of what the service would use instead.
@@ -92,7 +94,8 @@ pub(crate) fn find(
         };
         let is_database = exclusive_mounts(&was.task).any(|it| it == mount);
         let instead = change.displacement(&str::to_owned);
-        let is_excluded = instead.is_none();
+        let leaves_journal = change.leaves_journal();
+        let is_excluded = instead.is_none() && !leaves_journal;
         // A replica waits for the node that has its data. A global task does not.
         let turns_global = !is_renamed && old.spec.mode.global.is_none();
         if is_excluded && !((is_database || turns_global) && new.mode.global.is_some()) {
@@ -102,7 +105,8 @@ pub(crate) fn find(
             if is_excluded {
                 leaves_node(state, was, &will_be, node)
             } else {
-                change.displacement(&|text| change.expand(text, slot, node)).is_some()
+                leaves_journal
+                    || change.displacement(&|text| change.expand(text, slot, node)).is_some()
             }
         });
         let instead = instead.unwrap_or_default();
@@ -110,7 +114,7 @@ pub(crate) fn find(
         if !copies.is_empty() {
             let is_mounted = will_be.task.mounts().any(|it| it.source == mount.source);
             let other_file = change.other_file().filter(|_| instead.0 == mount.source);
-            let (mut mount, is_dropped) = (mount.clone(), change.is_dropped());
+            let (mut mount, is_dropped) = (mount.clone(), change.is_dropped() && !leaves_journal);
             if !is_mounted {
                 mount.source = with_service(&mount.source, old);
             }
@@ -122,6 +126,7 @@ pub(crate) fn find(
                 is_excluded,
                 device: change.new_device(),
                 other_file,
+                leaves_journal,
                 copies,
                 instead,
             });
@@ -136,8 +141,7 @@ fn add_new_tmpfs(was: &TaskSpec, will_be: &mut TaskSpec) {
         let engine = task.container_spec.iter().flat_map(|it| &it.engine);
         BTreeSet::from_iter(engine.flat_map(|it| it.tmpfs.keys().map(PathBuf::from)))
     };
-    let mut added = &targets(will_be) - &targets(was);
-    added.retain(|it| was.mounts().all(|mount| Path::new(&mount.target) != it));
+    let added = &targets(will_be) - &targets(was);
     let Some(container) = &mut will_be.container_spec else { return };
     container.mounts.extend(added.iter().map(|it| Mount {
         r#type: "tmpfs".to_owned(),
@@ -307,6 +311,11 @@ impl Loss {
             [only] => &only.0,
             _ => &self.mount.source,
         };
+        if self.leaves_journal {
+            return format!(
+                "{service} would find {name} without the commits in its SQLite journal, {target}-wal. To keep them, stop its writes, run `PRAGMA wal_checkpoint(TRUNCATE)` on {target} in its container, and then go on as follows"
+            );
+        }
         if let Some(device) = &self.device {
             return format!(
                 "{service} has its data in {data}, and an existing volume does not change to the device {device}. To keep the data, give the volume its former device, as an absolute path. To move it, scale {service} to 0, copy the files, and give the volume a new name too"
@@ -327,12 +336,9 @@ impl Loss {
             );
         }
         if self.is_covered() && (*source != self.mount.source || !self.is_database) {
-            let (cover, way) = match source.as_str() {
-                "" => ("a new mount", "leave that mount out".to_owned()),
-                name => (name, format!("copy those files into {name} first")),
-            };
+            let cover = if source.is_empty() { "a new mount" } else { source };
             return format!(
-                "{service} would no longer see what {data} has at {path}, because {cover} covers that. To keep it, {way}"
+                "{service} would no longer see anything that {data} has at {path}, because {cover} covers that; `swarmctl exec {service} ls -l {path}` shows it. To keep it, leave that mount out, or put the files that you need into it first"
             );
         }
         let change = if *source == self.mount.source || source.is_empty() {

@@ -110,8 +110,8 @@ impl MountChange<'_> {
             && database_directories(&self.was.task, self.mount, self.will_be).is_none()
     }
 
-    /// Whether the program may look for a mount that is dropped, or moves to another path, while no
-    /// tmpfs takes its place. It follows a moved one if something that may tell it so changes too.
+    /// Whether the program may look for a mount that is dropped, or moves to another path. It follows
+    /// a moved one if something that may tell it so changes too.
     fn is_still_needed(&self) -> bool {
         let moved = self.will_be.mounts().find(|it| it.source == self.mount.source);
         let paths =
@@ -125,7 +125,7 @@ impl MountChange<'_> {
         };
         let cover = innermost_mount(self.will_be, Path::new(&self.mount.target));
         mounts::directory(&self.mount.target).is_some()
-            && cover.is_none_or(Mount::is_writable_data)
+            && cover.is_none_or(|it| it.is_writable_data() || it.r#type == "tmpfs")
             && (moved.is_none() && !self.is_renamed
                 // Its program is no longer known.
                 || self.old.removed.is_some()
@@ -136,7 +136,7 @@ impl MountChange<'_> {
     fn cover(&self, expand: &dyn Fn(&str) -> String) -> Option<(String, PathBuf)> {
         let new = self.will_be.mounts().find(|it| {
             let target = Path::new(&it.target);
-            (it.r#type == "tmpfs" || it.is_writable_data() && !self.is_supplied(it))
+            !self.is_known_content(it)
                 && !self.is_same_place(target, target, expand)
                 && model::anonymous::parse(&it.source).is_none()
                 && mounts::directory(&it.target).is_some()
@@ -146,13 +146,34 @@ impl MountChange<'_> {
         Some((new.source.clone(), PathBuf::from(&new.target)))
     }
 
-    /// Whether it is a path of the host that is known to have files, as a theme or a plugin does.
-    fn is_supplied(&self, mount: &Mount) -> bool {
-        let mut seeds = self.will_be.container_spec.iter().flat_map(|it| &it.secrets);
-        let Some(name) = mounts::directory(&mount.source) else { return false };
-        !creates_source(mount)
-            && (self.state.volumes_named(&name).any(|it| it.content == VolumeContent::Data)
-                || seeds.any(|it| it.file.as_ref().is_some_and(|it| it.name == mount.target)))
+    /// Whether it is one of the host's own paths, or one that is known to have files.
+    fn is_known_content(&self, mount: &Mount) -> bool {
+        let is_filled = |it: &Volume| {
+            it.content == VolumeContent::Data && (it.is_file || !creates_source(mount))
+        };
+        matches!(&*mount.r#type, "" | "bind")
+            && mounts::directory(&mount.source)
+                .is_none_or(|name| self.state.volumes_named(&name).any(|it| is_filled(it)))
+    }
+
+    /// Whether it is an SQLite file that stays in reach, but would get another journal. The node carries
+    /// one only between the container's own layer and the file's directory.
+    pub(super) fn leaves_journal(&self) -> bool {
+        let Some(file) = mounts::directory(&self.mount.source) else { return false };
+        if !self.state.volumes_named(&file).any(|it| it.is_file && it.has_sqlite) {
+            return false;
+        }
+        let journals = |task: &TaskSpec| {
+            BTreeSet::from_iter(task.mounts().filter(|it| it.is_writable_data()).filter_map(|it| {
+                let below = Path::new(&file.0).strip_prefix(data_path(it.host_path()?)?).ok()?;
+                let path = Path::new(&it.target).join(below);
+                let journal = format!("{}-wal", path.components().as_path().display());
+                Some(places(task, Path::new(&journal), &str::to_owned).pop())
+            }))
+        };
+        let (old, new) = (journals(&self.was.task), journals(self.will_be));
+        let is_carried = old == [None].into() && new.len() == 1;
+        !new.is_subset(&old) && !is_carried
     }
 
     /// The mount that takes its place and keeps data. Logs and temporary files have none.

@@ -3,7 +3,7 @@
 use model::api::StackRequest;
 use model::object::VolumeContent;
 use model::spec::{LOCAL_VOLUMES_LABEL, STACK_LABEL};
-use model::wire::inventory::Inventory;
+use model::wire::inventory::{Inventory, VolumeReport};
 use model::{FeatureLevel, Millis};
 use serde_json::{Value, json};
 
@@ -60,7 +60,7 @@ fn send(world: &mut TestCluster, request: Value, options: &DeployOptions) -> Res
     Ok(())
 }
 
-fn report(world: &mut TestCluster, name: &str, content: VolumeContent) {
+fn report(world: &mut TestCluster, name: &str, content: impl Into<VolumeReport>) {
     let changes = Box::new(Inventory {
         missing_paths: Default::default(),
         files: Default::default(),
@@ -213,6 +213,37 @@ fn ordinary_changes_pass() {
     }
     update(&running(FeatureLevel::V3, "app a:/d"), spec("db", "app b:/d"), false)
         .expect("released");
+}
+
+#[test]
+fn stack_file_drops_no_volume_for_a_tmpfs() {
+    for new in ["app tmpfs:/d", "app /d"] {
+        let mut world = running(FeatureLevel::LATEST, "app a:/d");
+        report(&mut world, "a", VolumeContent::Data);
+        let refusal = deploy(&mut world, &[spec("db", new)], &DeployOptions::default());
+        assert!(refusal.is_err_and(|it| it.contains("volume a on m1")), "{new}");
+    }
+}
+
+#[test]
+fn single_sqlite_file_keeps_its_journal() {
+    for (old, new, passes) in [
+        ("a:/d /db/f:/d/f", "a:/d /db:/db F=/db/f", false),
+        ("a:/d /db/f:/d/f", "a:/d /db/f:/d/f /db:/db", false),
+        ("a:/d /db/f:/d/f", "a:/d /db/f:/e/f F=/e/f", false),
+        ("/db/f:/d/f", "/db/f:/d/f /db:/db", false),
+        ("/db/f:/d/f", "/db:/d", true),
+        ("/db/f:/d/f", "/db/f:/e/f F=/e/f", true),
+        ("/db/f:/d/f", "a:/d /db/f:/d/f", true),
+        ("a:/d /db/f:/d/f", "a:/e /db/f:/e/f F=/e/f G=/e", true),
+    ] {
+        let mut world = running(FeatureLevel::LATEST, &format!("app {old}"));
+        let file = VolumeReport { is_file: true, has_sqlite: true, ..VolumeContent::Data.into() };
+        report(&mut world, "/db/f", file);
+        let outcome = update(&world, spec("db", &format!("app {new}")), false);
+        let is_refused = outcome.as_ref().is_err_and(|it| it.contains("wal_checkpoint"));
+        assert!(if passes { outcome.is_ok() } else { is_refused }, "{old} -> {new}: {outcome:?}");
+    }
 }
 
 #[test]
