@@ -9,7 +9,7 @@ use model::takeover;
 use super::journal::{InSwarm, Journal, Member};
 use super::snapshot::{Snapshot, data_nodes, is_started, live};
 use super::steps::Direction;
-use super::{homes, specs};
+use super::{databases, homes, specs};
 
 /// Its default, in nanoseconds.
 const SWARM_RESTART_DELAY: i64 = 5_000_000_000;
@@ -297,11 +297,14 @@ impl Findings {
                 Some(member) if !swarm.has_service(&member.id) => {
                     self.lose("service", &spec.name, "it was removed from the Swarm");
                 }
-                Some(member) if has_changed(journal, member, spec) => self.lose(
-                    "update",
-                    &spec.name,
-                    "it returns as it was before the takeover, without volumes that it has got since; an older image may not read newer data",
-                ),
+                Some(member) if has_changed(journal, member, spec) => {
+                    let what = "it returns as it was before the takeover, without the data of volumes that it has got since, of which anonymous ones are deleted. An older image may not read newer data";
+                    self.lose("update", &spec.name, what);
+                    let former = member.returned(&journal.salt).task_template;
+                    if let Some(what) = databases::other_files(&spec.task_template, &former) {
+                        self.lose("data", &spec.name, what);
+                    }
+                }
                 Some(_) => {}
             }
         }

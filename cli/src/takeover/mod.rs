@@ -1,11 +1,12 @@
 //! `swarmctl takeover`: moves a running Docker Swarm into a new cluster on the same hosts, and back.
 //!
-//! `plan`, `groups`, `specs`, `homes`, `exclusive`, `findings` and `steps` decide. `runner` carries the steps out
+//! `plan`, `groups`, `specs`, `homes`, `exclusive`, `databases`, `findings` and `steps` decide. `runner` carries the steps out
 //! through the two APIs of this host, and through `helpers` on the others.
 
 mod api;
 mod back;
 mod containers;
+mod databases;
 mod exclusive;
 mod findings;
 mod forward;

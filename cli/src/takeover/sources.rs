@@ -46,11 +46,12 @@ pub async fn check_former(session: &Session, found: &mut Findings) -> anyhow::Re
         let homes = homes.range(..=takeover::count(&member.original).unwrap_or(0));
         let allowed =
             session.links.iter().filter(|it| objection(journal, swarm, member, it.0).is_none());
+        let is_global = member.original.mode.global.is_some();
         // Swarm tries another node for a task that is not tied to its own.
         let needs = |lacking: Vec<&String>, is_tied: bool| {
             let is_everywhere = lacking.len() == allowed.clone().count();
             let is_home = |id: &String| is_tied && homes.clone().any(|it| it.1 == id);
-            let needed = lacking.into_iter().filter(|it| is_everywhere || is_home(it));
+            let needed = lacking.into_iter().filter(|it| is_global || is_everywhere || is_home(it));
             let names = Vec::from_iter(needed.map(|it| journal.host_name(it)));
             (!names.is_empty()).then(|| names.join(", "))
         };

@@ -3,7 +3,7 @@
 
 use futures_util::future::try_join_all;
 use model::api::{Service, Task};
-use model::exclusive::{is_compacted, saves_on_exit};
+use model::exclusive::{RedisFile, exclusive_mounts, redis_file, saves_on_exit};
 use model::spec::Mount;
 use serde_json::Value;
 
@@ -38,7 +38,7 @@ pub async fn check(session: &Session) -> anyhow::Result<Findings> {
             }));
         }
     }
-    check_memory(session, &session.snapshot.tasks, name, &mut found).await?;
+    check_memory(session, Socket::Engine, &session.snapshot.tasks, name, &mut found).await?;
     Ok(found)
 }
 
@@ -57,18 +57,19 @@ pub async fn check_back(session: &Session, found: &mut Findings) -> anyhow::Resu
     let name = |task: &Task| {
         services.iter().find(|it| it.id == task.service_id).map_or("", |it| &*it.spec.name)
     };
-    check_memory(session, &tasks, name, found).await
+    check_memory(session, Socket::Agent, &tasks, name, found).await
 }
 
-/// The `tasks` have the ids that their nodes have in the Swarm.
+/// The `tasks` of either side have the ids that their nodes have in the Swarm.
 async fn check_memory<'a>(
     session: &Session,
+    side: Socket,
     tasks: &[Task],
     name: impl Fn(&Task) -> &'a str,
     found: &mut Findings,
 ) -> anyhow::Result<()> {
     let started = || tasks.iter().filter(|it| is_started(it));
-    let at_risk = try_join_all(started().map(|it| may_lose_memory(session, it))).await?;
+    let at_risk = try_join_all(started().map(|it| may_lose_memory(session, side, it))).await?;
     for (task, _) in started().zip(at_risk).filter(|it| it.1) {
         let what = "another program has started its Redis, and may not pass the stop signal on. Without an append-only file, Redis then loses all since its last save. To keep that, stop its writes, and run `redis-cli save` in the container";
         found.lose("memory", name(task), what);
@@ -77,9 +78,12 @@ async fn check_memory<'a>(
 }
 
 /// A spec shows neither what a script starts nor the volumes of its image.
-async fn may_lose_memory(session: &Session, task: &Task) -> anyhow::Result<bool> {
+async fn may_lose_memory(session: &Session, side: Socket, task: &Task) -> anyhow::Result<bool> {
     let place = container_of(task).zip(session.links.get(&task.node_id));
-    let has_log = task.spec.mounts().any(|it| is_compacted(&task.spec, &it.target));
+    let has_log = matches!(
+        task.spec.container_spec.as_ref().and_then(redis_file),
+        Some(RedisFile::AppendOnly(_))
+    );
     let Some((container, link)) = place.filter(|_| !has_log) else { return Ok(false) };
     let details = link.container(container).await?;
     if !items(&details["Mounts"]).any(|it| it["RW"] == true && it["Type"] != "tmpfs") {
@@ -87,13 +91,17 @@ async fn may_lose_memory(session: &Session, task: &Task) -> anyhow::Result<bool>
     }
     // The engine needs `ps` for this, and a container that still runs.
     let top = link.get(Socket::Engine, &format!("/containers/{container}/top")).await;
-    Ok(top.map_or_else(|_| saves_on_exit(&task.spec), |it| misses_stop_signal(&it)))
+    let passes_shell =
+        matches!(side, Socket::Agent) && exclusive_mounts(&task.spec).next().is_some();
+    Ok(top.map_or_else(|_| saves_on_exit(&task.spec), |it| misses_stop_signal(&it, passes_shell)))
 }
 
 /// Whether `top`, the engine's list of a container's processes as from `ps -ef`, has such a Redis.
-fn misses_stop_signal(top: &Value) -> bool {
+/// An agent `passes_shell`: it signals the children of a first process that is `sh -c`.
+fn misses_stop_signal(top: &Value, passes_shell: bool) -> bool {
     const SERVERS: &[&str] = &["redis-server", "valkey-server", "keydb-server"];
     const SUPERVISORS: &[&str] = &["runsv", "s6-supervise", "supervisord"];
+    const SHELLS: &[&str] = &["sh", "ash", "dash", "bash"];
     const INITS: &[&str] = &["docker-init", "dumb-init", "tini"];
     let field = |row: &Value, title: &str| {
         let column = items(&top["Titles"]).position(|it| it == title);
@@ -109,7 +117,11 @@ fn misses_stop_signal(top: &Value) -> bool {
         let id = field(server, "PPID");
         let is_only_child = all().filter(|it| field(it, "PPID") == id).count() == 1;
         all().find(|it| field(it, "PID") == id).is_some_and(|parent| {
-            !(runs(parent, SUPERVISORS) || runs(parent, INITS) && is_only_child)
+            let is_first = all().all(|it| field(it, "PID") != field(parent, "PPID"));
+            let is_shell = runs(parent, SHELLS) && field(parent, "CMD").contains("sh -c ");
+            !(passes_shell && is_first && is_shell
+                || runs(parent, SUPERVISORS)
+                || runs(parent, INITS) && is_only_child)
         })
     })
 }
@@ -139,12 +151,14 @@ mod tests {
     #[test]
     fn redis_gets_the_signal_as_the_first_process_or_from_one_that_passes_it_on() {
         let (server, init) = ("redis-server *:6379", "/sbin/docker-init -- sh");
+        let shell = "sh -c redis-server | tee log";
         for (commands, misses) in [
             (&[server][..], false),
             (&[init, server], false),
             (&["/usr/bin/python3 /usr/bin/supervisord", "nginx", server], false),
             (&["/bin/sh /start.sh", server], true),
             (&["tail -f /dev/null", server], true),
+            (&[shell, server], true),
             (&[init, "tail -f /dev/null", server], true),
         ] {
             let row = |(at, command)| {
@@ -152,7 +166,8 @@ mod tests {
             };
             let rows = Vec::from_iter((0..).zip(commands).map(row));
             let top = json!({"Titles": ["PID", "PPID", "CMD"], "Processes": rows});
-            assert_eq!(misses_stop_signal(&top), misses, "{commands:?}");
+            assert_eq!(misses_stop_signal(&top, false), misses, "{commands:?}");
+            assert_eq!(misses_stop_signal(&top, true), misses && commands[0] != shell);
         }
     }
 }
