@@ -12,6 +12,7 @@ from swarm import CLUSTER, HOSTS, SWARM, Failure, attempt, expect, form_swarm, g
 
 CREATE = f"{SWARM} service create -d --no-resolve-image --stop-grace-period 1s"
 BOX = "localhost/box:1"
+OWN_IMAGE = "localhost/crowded:1"
 # These two have their node's id in a variable.
 TAKEOVER = "swarmctl takeover --yes --timeout 45s --accept volume:fussy,volume:impatient"
 
@@ -230,9 +231,9 @@ def move_data_of_a_stopped_service() -> None:
 
 
 def image_that_is_gone(accepted: str) -> None:
-    run("w2", f"{SWARM} tag {BOX} localhost/spare:1; {SWARM} rmi {BOX}")
-    refused(f"--back {accepted}", "--accept image:", code=1)
-    run("w2", f"{SWARM} tag localhost/spare:1 {BOX}")
+    run("w2", f"{SWARM} rmi {OWN_IMAGE}")
+    refused(f"--back {accepted}", "--accept image:crowded", code=1)
+    run("w2", f"{SWARM} tag {BOX} {OWN_IMAGE}")
 
 
 def scenario(seed: int) -> None:
@@ -244,7 +245,8 @@ def scenario(seed: int) -> None:
         it.write("swarm")
     # Swarm leaves any two of its slots pending.
     crowded = "--replicas 3 --replicas-max-per-node 1 --constraint node.hostname==w2 --mount src=crowded,dst=/data"
-    run("m1", f"{CREATE} --name crowded {crowded} {BOX} sleep 9999")
+    run("w2", f"{SWARM} tag {BOX} {OWN_IMAGE}")
+    run("m1", f"{CREATE} --name crowded {crowded} {OWN_IMAGE} sleep 9999")
     inside("crowded", "echo before >/data/row")
     # It has no constraint, and fails once when it is told to.
     script = "[ ! -e /data/fail ] || { rm /data/fail; exit 1; }; exec sleep 9999"

@@ -44,7 +44,8 @@ pub struct VolumeRestoreRequest {
     /// The service or `SERVICE.SLOT` whose snapshot it is, if that is another or was removed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub from: String,
-    /// Restore although the service now has another `restore` command, or reads other files.
+    /// Restore although the service now has another `restore` command or reads other files, or another
+    /// stack writes to its data.
     #[serde(skip_serializing_if = "crate::spec::is_zero")]
     pub force: bool,
 }

@@ -61,7 +61,7 @@ pub struct RestoreArgs {
     /// Restore into a new volume, and leave the service alone
     #[arg(long, value_name = "VOLUME")]
     into: Option<String>,
-    /// Restore although the service now has another `restore` command, or reads other files
+    /// Restore although the service now has another `restore` command or reads other files, or another stack writes to its data
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -96,6 +96,14 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
 /// A replica whose data was given up starts anywhere, also while a restore for it is on its way.
 fn started_elsewhere(state: &State, spec: &OperationSpec) -> Option<String> {
     let OperationKind::Restore { replica, rehearsal: None, .. } = &spec.kind else { return None };
+    let first = volumes::restores::first_node(state, replica)
+        .filter(|_| state.claims_of(&replica.service, replica.slot).is_empty());
+    if let Some(node) = first.filter(|node| spec.nodes().all(|it| it != *node)) {
+        return Some(format!(
+            "{replica} would start on {}, where another service has begun to use its data; restore it again",
+            hostname(state, node)
+        ));
+    }
     let mut copies = spec.volumes.iter().flat_map(|it| state.volumes_named(it));
     let used = copies.find(|copy| {
         spec.nodes().all(|it| it != copy.node)

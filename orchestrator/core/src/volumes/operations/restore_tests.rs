@@ -384,3 +384,47 @@ fn rollback_to_a_spec_without_backups_says_that_they_end() {
         assert_eq!(warnings.contains("backups to vault end"), is_warned, "{name}: {warnings}");
     }
 }
+
+/// A service with `x-backup` and no replica that mounts `wal`, and the restore of that volume for it.
+fn restore_before_the_first_start(
+    stack: Option<&str>,
+    request: &VolumeRestoreRequest,
+) -> (TestCluster, Result<OperationSpec, String>) {
+    let mut world = cluster();
+    let mut labels = json!(world.state.service_named("db").expect("db").spec.labels);
+    if let Some(stack) = stack {
+        labels["com.docker.stack.namespace"] = stack.into();
+    }
+    let mounts = json!([{"Type": "volume", "Source": "wal", "Target": "/wal"}]);
+    let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": mounts}});
+    let mode = json!({"Replicated": {"Replicas": 0}});
+    world.create(
+        &json!({"Name": "web", "Labels": labels, "TaskTemplate": task, "Mode": mode}).to_string(),
+    );
+    let volumes = [("wal".to_owned(), String::new())].into();
+    let snapshot = BackupSnapshot { volumes, ..Default::default() };
+    let targets = requests::targets(&world.state, "web").expect("a target");
+    let spec = restores::to_restore(&world.state, targets.first(), "vault", &snapshot, request);
+    drop(targets);
+    (world, spec.map_err(|it| it.to_string()))
+}
+
+#[test]
+fn restore_before_the_first_start_goes_to_the_shared_volume() {
+    let (mut world, spec) = restore_before_the_first_start(None, &Default::default());
+    let spec = spec.expect("a node");
+    assert_eq!((spec.node, spec.source), (world.node("w1"), None));
+    let elsewhere = OperationSpec { node: world.node("w2"), ..spec.clone() };
+    assert!(world.client(VolumeChange::Begin(elsewhere).into()).is_err());
+    begin(&mut world, |_| spec);
+    run_until(&mut world, Done);
+    assert_eq!(last(&world).step.phase, Done);
+}
+
+#[test]
+fn restore_sets_back_another_stack_only_by_force() {
+    let (_, refused) = restore_before_the_first_start(Some("staging"), &Default::default());
+    assert!(refused.is_err_and(|it| it.contains("set back the data of")));
+    let request = VolumeRestoreRequest { force: true, ..Default::default() };
+    restore_before_the_first_start(Some("staging"), &request).1.expect("forced");
+}

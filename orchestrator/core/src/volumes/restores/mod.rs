@@ -196,7 +196,9 @@ pub(crate) fn to_restore_among(
             && is_mounted(node)
             && requirements.as_ref().is_none_or(|it| it.unsuited(node).is_none())
     };
-    let spec = place(state, &kind, &volumes, target.node, &request.node, is_suited)?;
+    let home =
+        target.node.or_else(|| first_node(state, replica).filter(|_| request.rehearsal.is_none()));
+    let spec = place(state, &kind, &volumes, home, &request.node, is_suited)?;
     // What another service writes there is not this one's to replace.
     let inner = super::inner_copies(state, &volumes, spec.node).into_iter();
     let mut replaced = inner.filter(|it| node.is_some() && it.is_spare());
@@ -212,6 +214,18 @@ pub(crate) fn to_restore_among(
         }
         None => Ok(spec),
     }
+}
+
+/// Where a replica without data of its own will start, because of data that it shares with other services.
+pub(crate) fn first_node(state: &State, replica: &Replica) -> Option<NodeId> {
+    let service = state.service_named(&replica.service)?;
+    let template = service.templates.get(&service.template)?;
+    let mut found = location::of(state, service, template, Slot::Replica(replica.slot));
+    found.required.retain(|it| {
+        let writers = || it.copies.iter().flat_map(|it| &it.claims).filter(|it| it.writes);
+        writers().next().is_some() && writers().all(|it| it.service != replica.service)
+    });
+    found.home(state)
 }
 
 /// For a service that is gone, or has no `x-backup` now.
