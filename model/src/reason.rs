@@ -13,6 +13,9 @@ use crate::storage::VolumeName;
 use crate::time::Timestamp;
 use crate::{NetworkId, NodeId};
 
+/// Begins the message of a task whose data has copies that cannot be ordered.
+pub const AWAITS_CHOICE: &str = "waiting for you to choose a copy";
+
 /// Why a task is not placed, not started, or not replaced yet.
 #[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "why")]

@@ -131,6 +131,9 @@ def versions() -> object:
 
 
 def finish(first: dict[str, tuple[str, str]]) -> None:
+    run("w1", f"{SWARM} network create --attachable local; {SWARM} run -d --name beside --network local localhost/box:1 sleep 999")
+    expect(b"--accept bridge:w1/local" in attempt("m1", "swarmctl takeover --finish --yes").stderr, "a container would lose its network")
+    run("w1", f"{SWARM} rm -f beside")
     running = containers()
     takeover("--finish --yes")
     expect(containers() == running and running["plain.1"] == first["plain.1"], "containers were replaced")

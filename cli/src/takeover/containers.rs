@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::api::{ensure_none, items, text};
+use super::findings::Findings;
 use super::host::Socket;
 use super::journal::Attachment;
 use super::session::Session;
@@ -66,6 +67,32 @@ pub async fn locate(session: &mut Session, group: usize, side: Socket) -> anyhow
         }
     }
     session.journal.groups[group].containers = found;
+    Ok(())
+}
+
+/// An engine that leaves its Swarm empties every attachable network, also the local ones of Compose.
+/// Its helper has ended by then, so we cannot connect them again.
+pub async fn check_leave(session: &Session, found: &mut Findings) -> anyhow::Result<()> {
+    for link in session.links.values() {
+        let networks = link.get(Socket::Engine, "/networks").await?;
+        let running = link.get(Socket::Engine, "/containers/json").await?;
+        for network in
+            items(&networks).filter(|it| it["Attachable"] == true && it["Scope"] == "local")
+        {
+            let (name, host) = (text(&network["Name"]), &link.name);
+            let members =
+                items(&running).filter(|it| !it["NetworkSettings"]["Networks"][name].is_null());
+            let members =
+                Vec::from_iter(members.map(|it| text(&it["Names"][0]).trim_start_matches('/')));
+            if !members.is_empty() {
+                let what = format!(
+                    "as {host} leaves the Swarm, its engine takes {} off the network {name}, which ends their published ports too. Create them again afterwards, as with `docker compose up -d --force-recreate`, or stop them until then",
+                    members.join(", ")
+                );
+                found.lose("bridge", &format!("{host}/{name}"), what);
+            }
+        }
+    }
     Ok(())
 }
 

@@ -12,7 +12,7 @@ pub fn other_files(now: &TaskSpec, former: &TaskSpec) -> Option<String> {
     let place = |task: &TaskSpec, path: &Path| {
         let mount = innermost_mount(task, path)?;
         Some(
-            Path::new(&mount.source)
+            Path::new(&super::specs::for_slot(&mount.source, 1))
                 .join(mount.subpath())
                 .join(path.strip_prefix(&mount.target).ok()?),
         )

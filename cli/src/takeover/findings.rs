@@ -314,7 +314,7 @@ impl Findings {
             let (name, host) = (&volume.name.0, &volume.hostname);
             if journal.returning().chain(journal.completed()).any(|it| it.name() == owner) {
                 let what = format!(
-                    "its data at {path} stays in the volume {name} on {host}, and the Swarm gives it an empty one; mount that volume there afterwards"
+                    "its data at {path} stays in the volume {name} on {host}, and the Swarm gives it another one; mount that volume there afterwards"
                 );
                 self.lose("volume", owner, what);
             }

@@ -20,20 +20,44 @@ pub fn of_data(journal: &Journal, member: &Member, volumes: &[Volume]) -> BTreeM
         all.filter(|(_, claim)| claim.writes && !claim.released)
     };
     let home = |slot: u64| {
+        let names = member.written_names(&journal.salt, slot);
         let own = claims().filter(|(_, it)| it.service == member.name() && it.slot == slot);
-        let own = own.max_by_key(|(_, claim)| claim.generation);
+        let own = own.max_by_key(|(it, claim)| (names.contains(&it.name.0), claim.generation));
+        // The service may have left the volumes that it returns to.
+        if own.is_none_or(|(it, _)| !names.contains(&it.name.0))
+            && let Some(home) = of_left_volumes(journal, member.homes.get(&slot), &names, volumes)
+        {
+            return Some((slot, home));
+        }
         // A reader follows the writers, unless they have a copy each.
         let mounts = || member.original.task_template.mounts();
         let mut read = claims().filter(|(it, _)| mounts().any(|mount| mount.source == it.name.0));
         let only = read.next().filter(|first| read.all(|other| other.0.node == first.0.node));
         let is_reader = !mounts().any(|it| it.is_writable_data());
-        let node = own.or(only.filter(|_| is_reader))?.0.node.to_string();
-        let host = journal.hosts.iter().find(|(_, it)| it.node.as_ref() == Some(&node))?;
-        Some((slot, host.0.clone()))
+        Some((slot, host_of(journal, own.or(only.filter(|_| is_reader))?.0)?.clone()))
     };
     let is_replicated = member.original.mode.replicated.is_some();
     let count = takeover::count(&member.original).filter(|_| is_replicated).unwrap_or(0);
     (1..=count).filter_map(home).collect()
+}
+
+fn host_of<'a>(journal: &'a Journal, copy: &Volume) -> Option<&'a String> {
+    let node = copy.node.to_string();
+    journal.hosts.iter().find(|(_, it)| it.node.as_ref() == Some(&node)).map(|it| it.0)
+}
+
+/// The node on which a slot has left one of these, or else the one to which that has moved.
+fn of_left_volumes(
+    journal: &Journal,
+    former: Option<&String>,
+    names: &[String],
+    volumes: &[Volume],
+) -> Option<String> {
+    let left =
+        volumes.iter().find(|it| names.contains(&it.name.0) && host_of(journal, it) == former)?;
+    let others = volumes.iter().filter(|it| it.name == left.name && it.holds_data());
+    let copy = if left.forgotten { others.max_by_key(|it| it.last_written)? } else { left };
+    host_of(journal, copy).cloned()
 }
 
 /// What a service that returns without a task has written, or mounts and was moved. Each with the
@@ -49,11 +73,7 @@ pub fn of_idle<'a>(
         (is_mounted && has_moved || copy.writers().any(|it| it.service == member.name()))
             && member.original.mode.global.is_none()
     });
-    current.filter_map(|copy| {
-        let node = copy.node.to_string();
-        let host = journal.hosts.iter().find(|(_, it)| it.node.as_ref() == Some(&node))?;
-        Some((&*copy.name.0, &**host.0))
-    })
+    current.filter_map(|copy| Some((&*copy.name.0, &**host_of(journal, copy)?)))
 }
 
 /// A node with the data of more replicas than `max_replicas_per_node` or a port of the host allows.

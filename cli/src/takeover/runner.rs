@@ -7,7 +7,7 @@ use super::findings::Findings;
 use super::journal::Member;
 use super::session::Session;
 use super::steps::{Direction, Progress, Step};
-use super::{back, forward, helpers, membership, objects, report, sources, unsaved};
+use super::{back, containers, forward, helpers, membership, objects, report, sources, unsaved};
 use crate::signals;
 
 /// Runs `progress` to its end. A first signal lets a group that is down come up. One that this run has
@@ -119,7 +119,7 @@ async fn ask_hosts(session: &Session, direction: Direction) -> anyhow::Result<Fi
             sources::check_former(session, &mut found).await?;
             unsaved::check_back(session, &mut found).await?;
         }
-        Direction::Finish => {}
+        Direction::Finish => containers::check_leave(session, &mut found).await?,
     }
     Ok(found)
 }

@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use futures_util::future::{join_all, try_join_all};
 use model::api::{Node, Task};
 use model::automation::Schedule;
+use model::reason::AWAITS_CHOICE;
 use model::spec::{Availability, Protocol};
 use model::takeover;
 use serde_json::Value;
@@ -259,7 +260,7 @@ impl Session {
         let earlier = self.snapshot.tasks.iter().filter(|it| has_ended(it));
         let (mut failed, mut watched_since) =
             (BTreeSet::from_iter(earlier.map(|it| it.id.clone())), None);
-        let mut last_failure = String::new();
+        let (mut last_failure, began) = (String::new(), Instant::now());
         until(self.limit, async || {
             let (tasks, mut up) = (api::tasks(client, &ids).await?, BTreeSet::new());
             for task in tasks.iter().filter(|it| it.status.state == "failed") {
@@ -284,6 +285,11 @@ impl Session {
                         if it.status.err.is_empty() { &it.status.message } else { &it.status.err }
                     });
                     let (name, good) = (&service.spec.name, good.len());
+                    // No wait resolves this, once the hosts have listed their volumes.
+                    anyhow::ensure!(
+                        !why.starts_with(AWAITS_CHOICE) || began.elapsed() < 2 * WATCH,
+                        "{name} is {why}. `swarmctl volume ls` lists the copies; remove the one that it does not need from its host"
+                    );
                     return Ok(Some(format!("{name} runs {good} of {count} tasks: {why}")));
                 }
                 up.extend(good.into_iter().map(|it| it.id.clone()));

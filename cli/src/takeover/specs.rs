@@ -63,6 +63,10 @@ pub fn drop_file_ids(spec: &mut ServiceSpec) {
     }
 }
 
+pub fn for_slot(source: &str, slot: u64) -> String {
+    source.replace("{{.Task.Slot}}", &slot.to_string())
+}
+
 impl Member {
     pub fn name(&self) -> &str {
         &self.original.name
@@ -155,6 +159,18 @@ impl Member {
         let is_pinned = is_placed && !self.original.task_template.mounts().any(follows);
         let homes = self.homes.values().filter(|_| is_pinned && self.running > 0);
         homes.filter_map(|it| journal.hosts.get(it)?.node.as_ref()?.parse().ok()).collect()
+    }
+
+    /// The volumes and directories that a slot writes to after its return.
+    pub fn written_names(&self, salt: &str, slot: u64) -> Vec<String> {
+        let spec = self.returned(salt);
+        let written = spec.task_template.mounts().filter(|it| it.is_writable_data());
+        let names = written.map(|it| {
+            let source = for_slot(it.host_path().unwrap_or(&it.source), slot);
+            let source = source.replace("{{.Service.Name}}", self.name());
+            model::storage::directory(&source).map_or(source, |it| it.0)
+        });
+        names.collect()
     }
 
     /// Makes it what a new plan would find, after it has returned to the Swarm.

@@ -455,6 +455,38 @@ fn way_back_names_an_sqlite_file_that_is_mounted_alone() {
 }
 
 #[test]
+fn way_back_goes_to_the_volume_that_the_swarm_mounts() {
+    let mut swarm = swarm();
+    add(&mut swarm, "app", &[], &["old"]);
+    let mut journal = plan(&swarm).0;
+    let nodes = [("m1", model::NodeId::from(model::Id(1))), ("w1", model::Id(2).into())];
+    for (host, node) in nodes {
+        journal.hosts.entry(host.into()).or_default().node = Some(node.to_string());
+    }
+    journal.groups[0].services[0].homes = [(1, "w1".into())].into();
+    journal.groups[0].services[0].original.mode = read(json!({"Replicated": {"Replicas": 1}}));
+    let claim = VolumeClaim { service: "app".into(), slot: 1, writes: true, ..Default::default() };
+    let copy = |name, at: usize, claims: &[&VolumeClaim], is_old: bool| -> Volume {
+        read(json!({"name": name, "node": nodes[at].1, "hostname": "", "engine_id": "",
+            "content": VolumeContent::Data, "forgotten": is_old, "superseded": is_old, "claims": claims}))
+    };
+    for (volumes, home) in [
+        (vec![copy("new", 0, &[&claim], false), copy("old", 1, &[], false)], "w1"),
+        (
+            vec![
+                copy("new", 1, &[&claim], false),
+                copy("old", 1, &[], true),
+                copy("old", 0, &[], false),
+            ],
+            "m1",
+        ),
+    ] {
+        let homes = super::homes::of_data(&journal, &journal.groups[0].services[0], &volumes);
+        assert_eq!(homes[&1], home);
+    }
+}
+
+#[test]
 fn reader_that_would_follow_its_writer_to_another_copy_is_a_loss() {
     for (node, is_lost) in [("w1", false), ("m1", true)] {
         let mut swarm = swarm();

@@ -70,7 +70,7 @@ pub fn waiting_text(state: &State, task: &Task, reason: &Reason) -> Option<Strin
         ));
     }
     if let Some((text, _)) = copies.iter().find_map(|it| conflict(state, it)) {
-        return Some(format!("waiting for you to choose a copy: {text}"));
+        return Some(format!("{}: {text}", model::reason::AWAITS_CHOICE));
     }
     if copies.iter().any(|it| it.node != *node) {
         let places: Vec<String> =
