@@ -428,3 +428,45 @@ fn restore_sets_back_another_stack_only_by_force() {
     let request = VolumeRestoreRequest { force: true, ..Default::default() };
     restore_before_the_first_start(Some("staging"), &request).1.expect("forced");
 }
+
+#[test]
+fn restore_before_the_first_start_goes_to_the_inner_directory_and_keeps_its_files() {
+    use model::object::VolumeContent::{Data, Empty};
+    for content in [Empty, Data] {
+        let mut world = cluster();
+        let labels = json!(world.state.service_named("db").expect("db").spec.labels);
+        for (name, path, replicas) in [("inner", "/s/uploads", 1), ("outer", "/s", 0)] {
+            let mount = json!({"Type": "bind", "Source": path, "Target": "/d", "BindOptions": {"CreateMountpoint": true}});
+            let nodes = Vec::from_iter((replicas > 0).then_some("node.hostname==w1"));
+            let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": [mount]}, "Placement": {"Constraints": nodes}});
+            let mode = json!({"Replicated": {"Replicas": replicas}});
+            world.create(
+                &json!({"Name": name, "Labels": labels, "TaskTemplate": task, "Mode": mode})
+                    .to_string(),
+            );
+            world.advance(Millis::from_secs(30));
+        }
+        let volumes = [(model::storage::VolumeName("/s/uploads".into()), content.into())].into();
+        let scan = world.state.volume_scan().number;
+        let changes =
+            Box::new(model::wire::inventory::Inventory { scan, volumes, ..Default::default() });
+        let node = world.node("w1");
+        let report = crate::command::Command::ReportVolumes { node, changes, is_complete: false };
+        world.propose(report).expect("written");
+        let volumes = [("/s".to_owned(), String::new())].into();
+        let snapshot = BackupSnapshot { volumes, ..Default::default() };
+        let targets = requests::targets(&world.state, "outer").expect("a target");
+        match restores::to_restore(
+            &world.state,
+            targets.first(),
+            "vault",
+            &snapshot,
+            &Default::default(),
+        ) {
+            Ok(spec) => assert_eq!((content, spec.node), (Empty, node)),
+            Err(why) => {
+                assert!(content == Data && why.to_string().contains("data of inner"), "{why}")
+            }
+        }
+    }
+}

@@ -8,7 +8,6 @@ use model::automation::BackupMode;
 use model::object::Service;
 use model::storage::VolumeName;
 
-use super::is_at_hand;
 use crate::State;
 use crate::english::few;
 use crate::volumes::backups::{BackupTarget, restore_digest};
@@ -105,35 +104,9 @@ pub(super) fn replaced(
             "that would also replace what {other} keeps in its own part of {name}; to restore all of it, name {} with --from {replica}. Otherwise {INTO}",
             name.0
         ))
-    } else if let Some((name, other)) = volumes
-        .iter()
-        .filter(|_| !request.force)
-        .find_map(|it| Some((it, foreign_writer(state, target, it)?)))
-    {
-        Err(format!(
-            "that would set back the data of {other} too, which has {} from another stack. Give {replica} a volume or directory of its own, or use --into NAME. To restore it for both, add --force",
-            name.0
-        ))
     } else {
         Ok((volumes, saved_as))
     }
-}
-
-/// A service of another stack that writes to it, as production does if staging has the same `name:`.
-/// What both have lost may be restored by either.
-fn foreign_writer<'a>(
-    state: &'a State,
-    target: &BackupTarget<'_>,
-    name: &VolumeName,
-) -> Option<&'a str> {
-    let copies = state.volumes_named(name).filter(|it| match target.node {
-        Some(node) => it.node == node && is_at_hand(state, it),
-        None => true,
-    });
-    let writers =
-        copies.flat_map(|it| it.writers()).filter_map(|it| state.service_named(&it.service));
-    let mut others = writers.filter(|it| it.spec.stack() != target.service.spec.stack());
-    others.find(|it| it.removed.is_none()).map(|it| &*it.spec.name)
 }
 
 /// Commands such as `cat` and `psql` accept a dump of another format, and leave no database. And a

@@ -2,6 +2,7 @@
 
 mod contents;
 mod guards;
+mod sharing;
 mod snapshots;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use model::NodeId;
 use model::api::{BackupSnapshot, VolumeRestoreRequest};
 use model::object::{Node, OperationKind, OperationSpec, Replica, Slot, Volume};
 use model::storage::VolumeName;
+pub(crate) use sharing::first_node;
 pub use snapshots::{check_newest, check_unreadable, choose_snapshot, is_named, subject_named};
 pub(crate) use snapshots::{last_snapshot, newest_snapshot, replica_of};
 
@@ -28,8 +30,26 @@ use crate::volumes::{location, mounts};
 /// A restore from `repository`. Without a target it fills new volumes.
 ///
 /// # Errors
-/// If the snapshot is of other volumes, or no node is found.
+/// If the snapshot is of other volumes, would set back later data, or no node is found.
 pub fn to_restore(
+    state: &State,
+    target: Option<&BackupTarget<'_>>,
+    repository: &str,
+    snapshot: &BackupSnapshot,
+    request: &VolumeRestoreRequest,
+) -> Result<OperationSpec, Refusal> {
+    let spec = plan(state, target, repository, snapshot, request)?;
+    let Some(target) = target.filter(|_| request.rehearsal.is_none()) else { return Ok(spec) };
+    if !request.force {
+        sharing::check_other_stacks(state, target, &spec)?;
+    }
+    if request.snapshot.is_empty() && !request.from.is_empty() {
+        sharing::check_filled(state, target, &spec, snapshot)?;
+    }
+    Ok(spec)
+}
+
+fn plan(
     state: &State,
     target: Option<&BackupTarget<'_>>,
     repository: &str,
@@ -196,36 +216,16 @@ pub(crate) fn to_restore_among(
             && is_mounted(node)
             && requirements.as_ref().is_none_or(|it| it.unsuited(node).is_none())
     };
-    let home =
-        target.node.or_else(|| first_node(state, replica).filter(|_| request.rehearsal.is_none()));
-    let spec = place(state, &kind, &volumes, home, &request.node, is_suited)?;
-    // What another service writes there is not this one's to replace.
-    let inner = super::inner_copies(state, &volumes, spec.node).into_iter();
-    let mut replaced = inner.filter(|it| node.is_some() && it.is_spare());
-    match replaced.find_map(|it| Some((it, &it.writers().next()?.service))) {
-        Some((copy, other)) => {
-            let stop = state.service_named(other).map(|_| format!("scale {other} to 0 and "));
-            Err(Refusal::Conflict(format!(
-                "that would also replace {}, to which {other} has written. --into NAME restores the snapshot into new volumes. To set that back too, {}run {} first",
-                copy.name.0,
-                stop.unwrap_or_default(),
-                super::advice::forget_command(state, copy)
-            )))
-        }
-        None => Ok(spec),
+    if request.rehearsal.is_some() {
+        return place(state, &kind, &volumes, target.node, &request.node, is_suited);
     }
-}
-
-/// Where a replica without data of its own will start, because of data that it shares with other services.
-pub(crate) fn first_node(state: &State, replica: &Replica) -> Option<NodeId> {
-    let service = state.service_named(&replica.service)?;
-    let template = service.templates.get(&service.template)?;
-    let mut found = location::of(state, service, template, Slot::Replica(replica.slot));
-    found.required.retain(|it| {
-        let writers = || it.copies.iter().flat_map(|it| &it.claims).filter(|it| it.writes);
-        writers().next().is_some() && writers().all(|it| it.service != replica.service)
-    });
-    found.home(state)
+    let relatives = || {
+        sharing::node_of_relatives(state, target)
+            .filter(|it| state.node(*it).is_some_and(|it| is_suited(it)))
+    };
+    let home = target.node.or_else(|| first_node(state, replica)).or_else(relatives);
+    let spec = place(state, &kind, &volumes, home, &request.node, is_suited)?;
+    sharing::check_inner(state, target, &spec).map(|()| spec)
 }
 
 /// For a service that is gone, or has no `x-backup` now.

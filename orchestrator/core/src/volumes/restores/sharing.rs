@@ -1,0 +1,124 @@
+//! What a restore has to do with the other services that write to its data, or inside of it.
+
+use model::NodeId;
+use model::api::BackupSnapshot;
+use model::object::{OperationKind, OperationSpec, Replica, Service, Slot, Volume};
+use model::storage::VolumeName;
+
+use crate::State;
+use crate::refusal::Refusal;
+use crate::volumes::backups::BackupTarget;
+use crate::volumes::{advice, location};
+
+/// The other services that write to this name, also if they have not run yet.
+fn other_writers<'a>(
+    state: &'a State,
+    target: &BackupTarget<'_>,
+    name: &VolumeName,
+) -> impl Iterator<Item = &'a Service> + use<'a> {
+    let (own, all) = (target.service.id, state.services_mounting(name).into_iter());
+    all.filter(move |(it, writes)| {
+        *writes && it.id != own && it.removed.is_none() && it.one_off.is_none()
+    })
+    .map(|it| it.0)
+}
+
+/// Where a replica without data of its own will start, because of data that it shares with other services.
+pub(crate) fn first_node(state: &State, replica: &Replica) -> Option<NodeId> {
+    let service = state.service_named(&replica.service)?;
+    let template = service.templates.get(&service.template)?;
+    let mut found = location::of(state, service, template, Slot::Replica(replica.slot));
+    found.required.retain(|it| {
+        let writers = || it.copies.iter().flat_map(|it| &it.claims).filter(|it| it.writes);
+        writers().next().is_some() && writers().all(|it| it.service != replica.service)
+    });
+    found.home(state)
+}
+
+/// Where its stack has the same data, or a directory inside or around its own.
+pub(super) fn node_of_relatives(state: &State, target: &BackupTarget<'_>) -> Option<NodeId> {
+    let all = target
+        .volumes
+        .iter()
+        .flat_map(|it| state.volumes_named(it).map(AsRef::as_ref).chain(state.nested_volumes(it)));
+    let mut used = all.filter(|it| it.is_spare() || !it.forgotten && it.writers().next().is_some());
+    let is_relative = |it: &Service| it.spec.stack() == target.service.spec.stack();
+    let found = used.find(|it| {
+        it.claims.iter().all(|it| it.service != target.replica.service)
+            && other_writers(state, target, &it.name).any(is_relative)
+    });
+    found.map(|it| it.node).filter(|it| crate::volumes::operations::is_ready(state, *it))
+}
+
+/// What another service writes inside of a directory is not this one's to replace.
+pub(super) fn check_inner(
+    state: &State,
+    target: &BackupTarget<'_>,
+    spec: &OperationSpec,
+) -> Result<(), Refusal> {
+    let inner = state.volumes_on(spec.node).filter(|it| {
+        it.is_spare()
+            && !target.volumes.contains(&it.name)
+            && spec.volumes.iter().any(|outer| *outer != it.name && outer.contains(&it.name))
+            && !state.services_mounting(&it.name).is_empty()
+    });
+    let writer = |copy: &Volume| {
+        let planned =
+            || other_writers(state, target, &copy.name).next().map(|it| it.spec.name.clone());
+        copy.writers().next().map(|it| it.service.clone()).or_else(planned)
+    };
+    let Some((copy, other)) = inner.filter_map(|it| Some((it, writer(it)?))).next() else {
+        return Ok(());
+    };
+    let stop = state.service_named(&other).map(|_| format!("scale {other} to 0 and "));
+    Err(Refusal::Conflict(format!(
+        "that would also replace {}, which has the data of {other}. --into NAME restores the snapshot into new volumes. To set that back too, {}run {} first",
+        copy.name.0,
+        stop.unwrap_or_default(),
+        advice::forget_command(state, copy)
+    )))
+}
+
+/// Production and staging share a volume if their common file gives it a `name:`.
+pub(super) fn check_other_stacks(
+    state: &State,
+    target: &BackupTarget<'_>,
+    spec: &OperationSpec,
+) -> Result<(), Refusal> {
+    let copies = spec.volumes.iter().flat_map(|it| state.volumes_named(it));
+    for copy in copies.filter(|it| target.node.is_none_or(|node| it.node == node)) {
+        let mut writers = other_writers(state, target, &copy.name)
+            .filter(|it| copy.writers().any(|claim| claim.service == it.spec.name));
+        if let Some(other) = writers.find(|it| it.spec.stack() != target.service.spec.stack()) {
+            return Err(Refusal::Conflict(format!(
+                "that would set back the data of {} too, which has {} from another stack. Give {} a volume or directory of its own, or use --into NAME. To restore it for both, add --force",
+                other.spec.name, copy.name.0, target.replica
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Two services that share a volume fill it from their counterparts, one after the other.
+pub(super) fn check_filled(
+    state: &State,
+    target: &BackupTarget<'_>,
+    spec: &OperationSpec,
+    snapshot: &BackupSnapshot,
+) -> Result<(), Refusal> {
+    let OperationKind::Restore { saved_as, .. } = &spec.kind else { return Ok(()) };
+    for (own, saved) in saved_as {
+        let found = state.volume(own, spec.node).and_then(|it| it.generation.as_ref());
+        let is_later = found
+            .zip(snapshot.generations.get(&saved.0))
+            .is_some_and(|(it, saved)| it.includes(saved));
+        let mut others = other_writers(state, target, own);
+        if let Some(other) = others.find(|it| is_later && it.settings.backup.is_some()) {
+            return Err(Refusal::Conflict(format!(
+                "{} shares {own}, which already has the data of this snapshot or of a later one. To replace it all the same, add `--snapshot latest`, and then restore {0} if it has the later backup",
+                other.spec.name
+            )));
+        }
+    }
+    Ok(())
+}
