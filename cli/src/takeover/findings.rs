@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, OperationStatus, Service, Task};
+use model::object::VolumeContent;
 use model::spec::{EndpointSpec, Mount, Role, ServiceSpec};
 use model::takeover;
 
@@ -139,6 +140,13 @@ impl Findings {
                     member.name(),
                     journal.host_name(node)
                 ));
+            }
+            if let Some((copy, home)) = homes::apart(journal, member, &homes, &cluster.volumes) {
+                let (name, host, home) = (&copy.name.0, &copy.hostname, journal.host_name(home));
+                let what = format!(
+                    "it returns to {home}, but its {name} is on {host}; `swarmctl volume move {name} {home}`"
+                );
+                self.lose("apart", member.name(), what);
             }
             let slots = homes.iter().map(|(slot, it)| (format!("{}.{slot}", member.name()), &**it));
             let idle =
@@ -354,6 +362,18 @@ pub fn idle<'a>(journal: &'a Journal, in_swarm: InSwarm, all: &[Service]) -> Vec
     let members = journal.members().filter(|it| it.in_swarm == in_swarm);
     let ran = members.filter(|it| it.spec.is_some() && it.running > 0);
     ran.map(Member::name).filter(|it| !runs(it)).collect()
+}
+
+/// The Swarm cannot tell the copies that moves and restores have left from current data.
+pub fn old_copies(cluster: &Backup) -> String {
+    let old =
+        cluster.volumes.iter().filter(|it| it.superseded && it.content == VolumeContent::Data);
+    match Vec::from_iter(old.map(|it| format!("{} on {}", it.name.0, it.hostname))).join(", ") {
+        all if all.is_empty() => all,
+        all => format!(
+            "The Swarm would use an old copy if it later put a task there, so remove these: {all}\n"
+        ),
+    }
 }
 
 /// The last word of a run. A service that had no task when it moved has not been waited for.

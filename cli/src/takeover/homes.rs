@@ -60,6 +60,22 @@ fn of_left_volumes(
     host_of(journal, copy).cloned()
 }
 
+/// A volume that a slot will write to, and that is only on another node than its home. With that home.
+pub fn apart<'a>(
+    journal: &Journal,
+    member: &Member,
+    homes: &'a BTreeMap<u64, String>,
+    volumes: &'a [Volume],
+) -> Option<(&'a Volume, &'a String)> {
+    homes.iter().find_map(|(slot, home)| {
+        member.written_names(&journal.salt, *slot).iter().find_map(|name| {
+            let copies = || volumes.iter().filter(|it| it.name.0 == *name && !it.forgotten);
+            let is_there = copies().any(|it| host_of(journal, it) == Some(home));
+            Some((copies().find(|it| !is_there && it.is_spare())?, home))
+        })
+    })
+}
+
 /// What a service that returns without a task has written, or mounts and was moved. Each with the
 /// Swarm's node that has it.
 pub fn of_idle<'a>(

@@ -329,8 +329,10 @@ async fn review(
             let advice = "Power it off first: its tasks start elsewhere, without its volumes";
             found.absent_nodes(journal, swarm, advice);
             found.obstacles.extend(references::refresh(journal, swarm));
+            let mut old_copies = String::new();
             match cluster.get::<Backup>("/backup").await {
                 Ok(backup) => {
+                    old_copies = findings::old_copies(&backup);
                     let path = crate::wait::operation::PATH;
                     found.moving_data(&cluster.get::<Vec<_>>(path).await?);
                     homes::refresh(journal, &backup.volumes);
@@ -349,7 +351,7 @@ async fn review(
                 Err(error) => return Err(error).context("cannot read the new cluster"),
             }
             Ok(format!(
-                "The new cluster is removed. Before that, each of these pauses and returns to the Swarm:\n{titles}"
+                "The new cluster is removed. Before that, each of these pauses and returns to the Swarm:\n{titles}{old_copies}"
             ))
         }
         Direction::Finish => {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use futures_util::future::{join_all, try_join_all};
-use model::api::{Node, Task};
+use model::api::{Node, Service, Task};
 use model::automation::Schedule;
 use model::reason::AWAITS_CHOICE;
 use model::spec::{Availability, Protocol};
@@ -242,6 +242,27 @@ impl Session {
         Ok(())
     }
 
+    /// Fails with all tasks that wait for a choice between copies.
+    fn check_choices(&self, services: &[(Service, usize)], tasks: &[Task]) -> anyhow::Result<()> {
+        let waiting = tasks.iter().filter(|it| is_wanted(it)).filter_map(|task| {
+            let why = [&task.status.err, &task.status.message]
+                .into_iter()
+                .find(|it| it.starts_with(AWAITS_CHOICE))?;
+            let name = &services.iter().find(|it| it.0.id == task.service_id)?.0.spec.name;
+            let home = self.journal.members().find(|it| it.name() == name)?.homes.get(&task.slot);
+            let home = home.map(|it| {
+                format!(". The Swarm has last used the one on {}", self.journal.host_name(it))
+            });
+            Some(format!("{name} is {why}{}", home.unwrap_or_default()))
+        });
+        let lines = Vec::from_iter(waiting).join("\n");
+        anyhow::ensure!(
+            lines.is_empty(),
+            "{lines}\nRemove the copies that you do not need on their hosts: first the ended containers of `docker ps -a -f volume=NAME`, then `docker volume rm NAME`."
+        );
+        Ok(())
+    }
+
     /// Waits until as many tasks run on that side as ran before, and keep running.
     pub async fn await_tasks(&mut self, side: Socket, group: usize) -> anyhow::Result<()> {
         // From the Swarm there is no way further back, so a server that has ended there is only reported.
@@ -272,6 +293,10 @@ impl Session {
                     last_failure = format!(", after one of {name} has failed: {}", task.status.err);
                 }
             }
+            // No wait resolves these, once the hosts have listed their volumes.
+            if began.elapsed() > 2 * WATCH {
+                self.check_choices(&wanted, &tasks)?;
+            }
             for (service, count) in &wanted {
                 // It ran in the Swarm, so a server that ends with 0 has not come up.
                 let may_end = !is_strict && Schedule::runs_to_completion(&service.spec);
@@ -285,11 +310,6 @@ impl Session {
                         if it.status.err.is_empty() { &it.status.message } else { &it.status.err }
                     });
                     let (name, good) = (&service.spec.name, good.len());
-                    // No wait resolves this, once the hosts have listed their volumes.
-                    anyhow::ensure!(
-                        !why.starts_with(AWAITS_CHOICE) || began.elapsed() < 2 * WATCH,
-                        "{name} is {why}. `swarmctl volume ls` lists the copies; remove the one that it does not need from its host"
-                    );
                     return Ok(Some(format!("{name} runs {good} of {count} tasks: {why}")));
                 }
                 up.extend(good.into_iter().map(|it| it.id.clone()));

@@ -483,6 +483,10 @@ fn way_back_goes_to_the_volume_that_the_swarm_mounts() {
     ] {
         let homes = super::homes::of_data(&journal, &journal.groups[0].services[0], &volumes);
         assert_eq!(homes[&1], home);
+        let member = &journal.groups[0].services[0];
+        assert!(super::homes::apart(&journal, member, &homes, &volumes).is_none());
+        let other = [(1, if home == "m1" { "w1" } else { "m1" }.to_owned())].into();
+        assert!(super::homes::apart(&journal, member, &other, &volumes).is_some());
     }
 }
 
