@@ -62,7 +62,18 @@ fn plan(
     // Whoever has the data at hand may want to go forward again.
     let lacking =
         target.filter(|it| it.volumes.iter().any(|name| is_lost(state, it, name, snapshot)));
-    let restored = lacking.and_then(|it| it.data_record(state)?.restored.as_ref());
+    let restored = lacking.and_then(|target| {
+        let restored = target.data_record(state)?.restored.as_ref()?;
+        // A snapshot without generations has given its data a new id.
+        let is_kept = |name| {
+            let copy = target.node.and_then(|it| state.volume(name, it));
+            let claim = copy
+                .filter(|it| is_at_hand(state, it))
+                .and_then(|it| it.claim(&target.replica.service, target.replica.slot));
+            claim.and_then(|it| it.since).is_some_and(|since| since < restored.at)
+        };
+        (!target.volumes.iter().all(is_kept)).then_some(restored)
+    });
     if let Some(it) = restored.filter(|it| it.id != snapshot.id && snapshot.time.0 < it.at)
         && is_unchosen
     {
