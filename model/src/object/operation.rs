@@ -50,6 +50,9 @@ pub enum OperationKind {
         /// The names in the snapshot, for volumes that had other names.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         saved_as: BTreeMap<VolumeName, VolumeName>,
+        /// When the snapshot was made. From level 4 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        made: Option<Timestamp>,
     },
     ClusterBackup {
         repository: String,

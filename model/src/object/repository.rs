@@ -178,6 +178,8 @@ pub struct BackupRecord {
 pub struct RestoredSnapshot {
     pub id: String,
     pub at: Timestamp,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub made: Option<Timestamp>,
     /// Those that it has filled. Another service may have restored a volume that both use.
     #[serde(default)]
     pub volumes: Vec<crate::storage::VolumeName>,

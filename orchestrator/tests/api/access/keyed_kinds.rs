@@ -177,6 +177,7 @@ async fn deployer_cancels_only_backups_of_its_stacks() {
         snapshot: String::new(),
         rehearsal: None,
         saved_as: Default::default(),
+        made: None,
     };
     for kind in [backup("bank_web"), restore, backup("shop_web")] {
         client

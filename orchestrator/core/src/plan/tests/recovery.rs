@@ -147,8 +147,12 @@ fn lost_data_comes_from_the_snapshot_that_its_replica_had_gone_back_to() {
         ("good", 4, Some("bad")),
         ("gone", 6, None),
     ] {
-        let restored =
-            RestoredSnapshot { id: id.into(), at: model::Timestamp(at), volumes: Vec::new() };
+        let restored = RestoredSnapshot {
+            made: None,
+            id: id.into(),
+            at: model::Timestamp(at),
+            volumes: Vec::new(),
+        };
         saved.restored = [("db.1".to_owned(), restored)].into();
         let targets = requests::targets(&world.state, "db").expect("a target");
         let taken =

@@ -402,7 +402,8 @@ fn restore_before_the_first_start(
         &json!({"Name": "web", "Labels": labels, "TaskTemplate": task, "Mode": mode}).to_string(),
     );
     let volumes = [("wal".to_owned(), String::new())].into();
-    let snapshot = BackupSnapshot { volumes, ..Default::default() };
+    let time = Moment(Timestamp(10 * SECOND.0));
+    let snapshot = BackupSnapshot { volumes, time, ..Default::default() };
     let targets = requests::targets(&world.state, "web").expect("a target");
     let spec = restores::to_restore(&world.state, targets.first(), "vault", &snapshot, request);
     drop(targets);
@@ -419,6 +420,28 @@ fn restore_before_the_first_start_goes_to_the_shared_volume() {
     begin(&mut world, |_| spec);
     run_until(&mut world, Done);
     assert_eq!(last(&world).step.phase, Done);
+    let targets = requests::targets(&world.state, "web").expect("a target");
+    assert_eq!(targets[0].node, Some(world.node("w1")));
+}
+
+#[test]
+fn older_snapshot_does_not_replace_what_another_service_has_restored() {
+    let (mut world, spec) = restore_before_the_first_start(None, &Default::default());
+    begin(&mut world, |_| spec.expect("a node"));
+    run_until(&mut world, Done);
+    for (seconds, passes) in [(9, false), (11, true)] {
+        let snapshot = BackupSnapshot {
+            volumes: [("other".to_owned(), String::new())].into(),
+            mount_points: [("other".to_owned(), "/wal".to_owned())].into(),
+            time: Moment(Timestamp(seconds * SECOND.0)),
+            ..Default::default()
+        };
+        let request = VolumeRestoreRequest { from: "old".into(), ..Default::default() };
+        let targets = requests::targets(&world.state, "db").expect("a target");
+        let spec =
+            restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &request);
+        assert_eq!(spec.is_ok(), passes, "{spec:?}");
+    }
 }
 
 #[test]

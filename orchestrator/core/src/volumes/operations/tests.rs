@@ -154,6 +154,7 @@ fn move_leaves_no_reader_on_the_old_copy() {
             snapshot: "abc".into(),
             rehearsal: None,
             saved_as: Default::default(),
+            made: None,
         };
         let found =
             super::obstacles::find(&world.state, &OperationSpec { kind, ..spec }).join("\n");

@@ -4,7 +4,9 @@
 //! lasts if the task may have run, and then replaces the slot's claims on other nodes. A standby
 //! claims nothing until it is released: the slot's data is with the task that may still return.
 
-use model::object::{Node, Service, Slot, Task, Template, Volume, VolumeClaim, VolumeContent};
+use model::object::{
+    Node, OperationSpec, Replica, Service, Slot, Task, Template, Volume, VolumeClaim, VolumeContent,
+};
 use model::storage::VolumeName;
 use model::{NodeId, TaskState};
 
@@ -54,6 +56,27 @@ impl State {
             if is_data {
                 self.claim(service, number, &mount, &node);
             }
+        }
+    }
+
+    /// Restored data is the replica's from then on, also if it has never run.
+    pub(super) fn claim_restored(&mut self, replica: &Replica, spec: &OperationSpec) {
+        let service = self.service_named(&replica.service).cloned();
+        let Some((service, node)) = service.zip(self.node(spec.node).cloned()) else { return };
+        let Some(template) = service.templates.get(&service.template) else { return };
+        let (slot, now) = (replica.slot, self.clock());
+        for mount in mounts::of(&service, template, Slot::Replica(slot), Some(&*node)) {
+            let is_new = |it: &Volume| it.claim(&replica.service, slot).is_none();
+            let copy = self.volume(&mount.name, node.id);
+            if !spec.volumes.contains(&mount.name) || !copy.is_some_and(|it| is_new(it)) {
+                continue;
+            }
+            self.claim(&service, slot, &mount, &node);
+            let mut volume = self.volume_or_new(&mount.name, &node);
+            for claim in volume.claims.iter_mut().filter(|it| it.is_of(&replica.service, slot)) {
+                (claim.in_use, claim.since) = (false, Some(now));
+            }
+            self.put_volume(volume);
         }
     }
 

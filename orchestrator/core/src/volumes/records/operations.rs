@@ -121,15 +121,17 @@ impl Transaction<'_> {
         if let (Some(repository), Some(subject)) = (repository, spec.kind.subject()) {
             self.record_attempt(Repository::clone(repository), subject, operation);
         }
-        if let OperationKind::Restore { replica, snapshot, rehearsal: None, .. } = &spec.kind
+        if let OperationKind::Restore { replica, snapshot, rehearsal: None, made, .. } = &spec.kind
             && operation.step.phase == OperationPhase::Done
             && !level3::has_loose_backups(self.state)
         {
             let restored = RestoredSnapshot {
                 id: snapshot.clone(),
                 at: self.now,
+                made: *made,
                 volumes: spec.volumes.clone(),
             };
+            self.state.claim_restored(replica, spec);
             self.change_record(replica, |it| it.restored = Some(restored));
         }
     }

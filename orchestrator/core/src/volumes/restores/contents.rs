@@ -10,7 +10,7 @@ use model::storage::VolumeName;
 
 use crate::State;
 use crate::english::few;
-use crate::volumes::backups::{BackupTarget, restore_digest};
+use crate::volumes::backups::{BackupTarget, restore_digest, targets};
 use crate::volumes::operations::is_ready;
 
 /// Whether the target's volumes descend from the snapshot's under other names, as in a project that
@@ -64,8 +64,11 @@ pub(super) fn replaced(
             ));
         }
     } else {
+        // The target may be only the lost part of the replica's data.
+        let whole = targets(state, target.service).into_iter().find(|it| it.replica == *replica);
+        let covered = counterparts(state, whole.as_ref().unwrap_or(target), snapshot);
         let mut points = snapshot.mount_points.iter();
-        if let Some((name, point)) = points.find(|it| saved_as.values().all(|to| to.0 != *it.0)) {
+        if let Some((name, point)) = points.find(|it| covered.values().all(|to| to.0 != *it.0)) {
             return Err(format!(
                 "{replica} backs nothing up at {point}, where the snapshot has {name}; {INTO}"
             ));

@@ -22,6 +22,7 @@ pub(crate) use snapshots::{last_snapshot, newest_snapshot, replica_of};
 use crate::State;
 use crate::node_filter::TaskRequirements;
 use crate::refusal::Refusal;
+use crate::released::level3;
 use crate::volumes::backups::{BackupTarget, target_of};
 use crate::volumes::operations::{hostname, is_ready};
 use crate::volumes::requests::{named_node, on_best_node};
@@ -209,6 +210,7 @@ pub(crate) fn to_restore_among(
         snapshot: snapshot.id.clone(),
         rehearsal: request.rehearsal.clone(),
         saved_as,
+        made: (!level3::omits_generations(state)).then_some(snapshot.time.0),
     };
     // Without a copy to relocate, no later check asks whether the service can follow.
     let template = target.service.templates.get(&target.service.template);
@@ -236,7 +238,7 @@ pub(crate) fn to_restore_among(
     };
     let home = target.node.or_else(|| first_node(state, replica)).or_else(relatives);
     let spec = place(state, &kind, &volumes, home, &request.node, is_suited)?;
-    sharing::check_inner(state, target, &spec).map(|()| spec)
+    sharing::check_inner(state, &spec).map(|()| spec)
 }
 
 /// For a service that is gone, or has no `x-backup` now.
@@ -267,6 +269,7 @@ fn to_restore_unowned(
         snapshot: snapshot.id.clone(),
         rehearsal: request.rehearsal.clone(),
         saved_as: BTreeMap::new(),
+        made: None,
     };
     place(state, &kind, &saved_volumes(snapshot), None, &request.node, |_| true)
 }

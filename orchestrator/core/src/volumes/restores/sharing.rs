@@ -2,13 +2,13 @@
 
 use model::NodeId;
 use model::api::BackupSnapshot;
-use model::object::{OperationKind, OperationSpec, Replica, Service, Slot, Volume};
+use model::object::{OperationSpec, Replica, Service, Slot, Volume, VolumeContent};
 use model::storage::VolumeName;
 
 use crate::State;
 use crate::refusal::Refusal;
-use crate::volumes::backups::BackupTarget;
-use crate::volumes::{advice, location};
+use crate::volumes::backups::{BackupTarget, targets};
+use crate::volumes::{advice, inner_copies, location};
 
 /// The other services that write to this name, also if they have not run yet.
 fn other_writers<'a>(
@@ -51,26 +51,13 @@ pub(super) fn node_of_relatives(state: &State, target: &BackupTarget<'_>) -> Opt
 }
 
 /// What another service writes inside of a directory is not this one's to replace.
-pub(super) fn check_inner(
-    state: &State,
-    target: &BackupTarget<'_>,
-    spec: &OperationSpec,
-) -> Result<(), Refusal> {
-    let inner = state.volumes_on(spec.node).filter(|it| {
-        it.is_spare()
-            && !target.volumes.contains(&it.name)
-            && spec.volumes.iter().any(|outer| *outer != it.name && outer.contains(&it.name))
-            && !state.services_mounting(&it.name).is_empty()
-    });
-    let writer = |copy: &Volume| {
-        let planned =
-            || other_writers(state, target, &copy.name).next().map(|it| it.spec.name.clone());
-        copy.writers().next().map(|it| it.service.clone()).or_else(planned)
-    };
-    let Some((copy, other)) = inner.filter_map(|it| Some((it, writer(it)?))).next() else {
-        return Ok(());
-    };
-    let stop = state.service_named(&other).map(|_| format!("scale {other} to 0 and "));
+pub(super) fn check_inner(state: &State, spec: &OperationSpec) -> Result<(), Refusal> {
+    // What has just been restored has yet to be listed.
+    let has_files = |it: &&Volume| it.holds_data() && it.content != VolumeContent::Empty;
+    let inner = inner_copies(state, &spec.volumes, spec.node).into_iter().filter(has_files);
+    let mut written = inner.filter_map(|it| Some((it, &it.writers().next()?.service)));
+    let Some((copy, other)) = written.next() else { return Ok(()) };
+    let stop = state.service_named(other).map(|_| format!("scale {other} to 0 and "));
     Err(Refusal::Conflict(format!(
         "that would also replace {}, which has the data of {other}. --into NAME restores the snapshot into new volumes. To set that back too, {}run {} first",
         copy.name.0,
@@ -99,24 +86,23 @@ pub(super) fn check_other_stacks(
     Ok(())
 }
 
-/// Two services that share a volume fill it from their counterparts, one after the other.
+/// Services that share data fill it from their counterparts, one after the other.
 pub(super) fn check_filled(
     state: &State,
     target: &BackupTarget<'_>,
     spec: &OperationSpec,
     snapshot: &BackupSnapshot,
 ) -> Result<(), Refusal> {
-    let OperationKind::Restore { saved_as, .. } = &spec.kind else { return Ok(()) };
-    for (own, saved) in saved_as {
-        let found = state.volume(own, spec.node).and_then(|it| it.generation.as_ref());
-        let is_later = found
-            .zip(snapshot.generations.get(&saved.0))
-            .is_some_and(|(it, saved)| it.includes(saved));
-        let mut others = other_writers(state, target, own);
-        if let Some(other) = others.find(|it| is_later && it.settings.backup.is_some()) {
+    let holds = |it: &VolumeName| spec.volumes.iter().any(|own| it.contains(own));
+    let shared = state.volumes_on(spec.node).filter(|it| holds(&it.name));
+    let others = shared.flat_map(|it| other_writers(state, target, &it.name));
+    for other in others.flat_map(|it| targets(state, it)) {
+        let restored = other.data_record(state).and_then(|it| it.restored.as_ref());
+        let later = restored.filter(|it| it.made > Some(snapshot.time.0));
+        if let Some(name) = later.and_then(|it| it.volumes.iter().find(|it| holds(it))) {
             return Err(Refusal::Conflict(format!(
-                "{} shares {own}, which already has the data of this snapshot or of a later one. To replace it all the same, add `--snapshot latest`, and then restore {0} if it has the later backup",
-                other.spec.name
+                "{} has filled {name} from a later snapshot. To replace that data all the same, add `--snapshot latest`; where both use the same volume, then repeat the restore of {0}",
+                other.replica
             )));
         }
     }

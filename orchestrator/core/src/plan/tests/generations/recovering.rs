@@ -287,7 +287,12 @@ fn snapshot_that_was_restored_before_passes_over_no_later_copy() {
     let old = retired(Generation { ancestors: own.ancestors[..1].into(), ..own.clone() });
     let mut saved = Backup { cluster_id: "lost".into(), ..backup::take(&database(|_| own).state) };
     let at = saved.created_at.0;
-    let record = model::object::RestoredSnapshot { id: snapshot().id, at, volumes: vec![name()] };
+    let record = model::object::RestoredSnapshot {
+        made: None,
+        id: snapshot().id,
+        at,
+        volumes: vec![name()],
+    };
     saved.restored.insert("db.1".into(), record);
     let world = recovered(&saved, &[("w2", Some(old))]);
     let refusal = plan(&world, &saved, begun(1, 2)).expect_err("w2 has later writes");

@@ -628,7 +628,12 @@ fn snapshot_that_the_lost_cluster_had_restored_does_not_hide_that_of_a_later_one
     let mut disaster = Disaster::of(&[]);
     let at = disaster.saved.created_at.0;
     disaster.saved.cluster_id = "second".into();
-    let record = model::object::RestoredSnapshot { id: snapshot().id, at, volumes: vec![name()] };
+    let record = model::object::RestoredSnapshot {
+        made: None,
+        id: snapshot().id,
+        at,
+        volumes: vec![name()],
+    };
     disaster.saved.restored.insert("db.1".into(), record);
     disaster.foreign = Some(BackupSnapshot {
         id: "newer".into(),
