@@ -227,6 +227,7 @@ def move_data_of_a_stopped_service() -> None:
     run("m1", "swarmctl scale archive=1; swarmctl exec archive touch /data/row; swarmctl scale archive=0")
     run("m1", "swarmctl node update --label-add archive=yes w1; swarmctl volume move archive w1")
     refused("--back", "the data of archive in archive is on w1")
+    refused("--back", "archive on m1")
     run("m1", f"{SWARM} node update --label-add archive=yes w1")
 
 

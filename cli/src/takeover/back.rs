@@ -82,7 +82,11 @@ pub async fn current_homes(
 }
 
 pub async fn relocate(session: &mut Session, group: usize) -> anyhow::Result<()> {
-    let records = session.cluster.get::<Backup>("/backup").await?.volumes;
+    // Nobody has moved the data of a group that did not come up. The records may be of older copies.
+    let records = match session.journal.progress.direction {
+        Direction::Back => session.cluster.get::<Backup>("/backup").await?.volumes,
+        _ => Vec::new(),
+    };
     let mut members = session.journal.groups[group].services.clone();
     for member in &mut members {
         let old = api::service(&session.swarm, &member.id).await?;

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::{Backup, OperationStatus, Service, Task};
-use model::object::VolumeContent;
+use model::api::{Backup, OperationStatus, Service, Task, VolumeCopy};
 use model::spec::{EndpointSpec, Mount, Role, ServiceSpec};
 use model::takeover;
 
@@ -365,10 +364,9 @@ pub fn idle<'a>(journal: &'a Journal, in_swarm: InSwarm, all: &[Service]) -> Vec
 }
 
 /// The Swarm cannot tell the copies that moves and restores have left from current data.
-pub fn old_copies(cluster: &Backup) -> String {
-    let old =
-        cluster.volumes.iter().filter(|it| it.superseded && it.content == VolumeContent::Data);
-    match Vec::from_iter(old.map(|it| format!("{} on {}", it.name.0, it.hostname))).join(", ") {
+pub fn old_copies(copies: &[VolumeCopy]) -> String {
+    let old = copies.iter().filter(|it| it.superseded && !it.vanished);
+    match Vec::from_iter(old.map(|it| format!("{} on {}", it.name, it.node))).join(", ") {
         all if all.is_empty() => all,
         all => format!(
             "The Swarm would use an old copy if it later put a task there, so remove these: {all}\n"

@@ -25,7 +25,7 @@ pub fn of_data(journal: &Journal, member: &Member, volumes: &[Volume]) -> BTreeM
         let own = own.max_by_key(|(it, claim)| (names.contains(&it.name.0), claim.generation));
         // The service may have left the volumes that it returns to.
         if own.is_none_or(|(it, _)| !names.contains(&it.name.0))
-            && let Some(home) = of_left_volumes(journal, member.homes.get(&slot), &names, volumes)
+            && let Some(home) = of_left_volumes(journal, (member, slot), &names, volumes)
         {
             return Some((slot, home));
         }
@@ -46,18 +46,32 @@ fn host_of<'a>(journal: &'a Journal, copy: &Volume) -> Option<&'a String> {
     journal.hosts.iter().find(|(_, it)| it.node.as_ref() == Some(&node)).map(|it| it.0)
 }
 
-/// The node on which a slot has left one of these, or else the one to which that has moved.
+/// The node on which a slot has left one of these, or else the one to which that has moved. The
+/// records have no old copies.
 fn of_left_volumes(
     journal: &Journal,
-    former: Option<&String>,
+    (member, slot): (&Member, u64),
     names: &[String],
     volumes: &[Volume],
 ) -> Option<String> {
-    let left =
-        volumes.iter().find(|it| names.contains(&it.name.0) && host_of(journal, it) == former)?;
-    let others = volumes.iter().filter(|it| it.name == left.name && it.holds_data());
-    let copy = if left.forgotten { others.max_by_key(|it| it.last_written)? } else { left };
+    let is_of_other_slot =
+        |it: &Volume| it.writers().any(|it| it.service == member.name() && it.slot != slot);
+    let left = volumes.iter().filter(|it| names.contains(&it.name.0) && !is_of_other_slot(it));
+    let copy =
+        left.max_by_key(|it| (host_of(journal, it) == member.homes.get(&slot), it.last_written))?;
     host_of(journal, copy).cloned()
+}
+
+/// A host that has joined the new cluster again has another id there.
+pub fn follow_rejoined(journal: &mut Journal, nodes: &[Node]) {
+    for host in journal.hosts.values_mut().filter(|it| it.node.is_some()) {
+        let mut ready = nodes.iter().filter(|it| it.status.state == "ready");
+        if !ready.clone().any(|it| Some(&it.id) == host.node.as_ref())
+            && let Some(node) = ready.find(|it| it.description.hostname == host.name)
+        {
+            host.node = Some(node.id.clone());
+        }
+    }
 }
 
 /// A volume that a slot will write to, and that is only on another node than its home. With that home.

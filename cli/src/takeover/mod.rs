@@ -40,7 +40,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use model::api::{Backup, ClusterHealth, ClusterProblem, Service};
+use model::api::{Backup, ClusterHealth, ClusterProblem, ClusterVolumes, Service};
 
 use crate::UsageError;
 use crate::client::Client;
@@ -309,6 +309,8 @@ async fn review(
     cluster: &Client,
     found: &mut Findings,
 ) -> anyhow::Result<String> {
+    // The cluster may be half formed, or half removed.
+    homes::follow_rejoined(journal, &cluster.get::<Vec<_>>("/nodes").await.unwrap_or_default());
     if journal.progress.direction != Direction::Back {
         found.unplanned_tasks(journal, swarm);
     }
@@ -332,7 +334,9 @@ async fn review(
             let mut old_copies = String::new();
             match cluster.get::<Backup>("/backup").await {
                 Ok(backup) => {
-                    old_copies = findings::old_copies(&backup);
+                    old_copies = findings::old_copies(
+                        &cluster.get::<ClusterVolumes>("/cluster-volumes").await?.volumes,
+                    );
                     let path = crate::wait::operation::PATH;
                     found.moving_data(&cluster.get::<Vec<_>>(path).await?);
                     homes::refresh(journal, &backup.volumes);

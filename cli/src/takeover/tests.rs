@@ -466,20 +466,13 @@ fn way_back_goes_to_the_volume_that_the_swarm_mounts() {
     journal.groups[0].services[0].homes = [(1, "w1".into())].into();
     journal.groups[0].services[0].original.mode = read(json!({"Replicated": {"Replicas": 1}}));
     let claim = VolumeClaim { service: "app".into(), slot: 1, writes: true, ..Default::default() };
-    let copy = |name, at: usize, claims: &[&VolumeClaim], is_old: bool| -> Volume {
+    let copy = |name, at: usize, claims: &[&VolumeClaim]| -> Volume {
         read(json!({"name": name, "node": nodes[at].1, "hostname": "", "engine_id": "",
-            "content": VolumeContent::Data, "forgotten": is_old, "superseded": is_old, "claims": claims}))
+            "content": VolumeContent::Data, "forgotten": false, "claims": claims}))
     };
     for (volumes, home) in [
-        (vec![copy("new", 0, &[&claim], false), copy("old", 1, &[], false)], "w1"),
-        (
-            vec![
-                copy("new", 1, &[&claim], false),
-                copy("old", 1, &[], true),
-                copy("old", 0, &[], false),
-            ],
-            "m1",
-        ),
+        (vec![copy("new", 0, &[&claim]), copy("old", 1, &[])], "w1"),
+        (vec![copy("new", 1, &[&claim]), copy("old", 0, &[])], "m1"),
     ] {
         let homes = super::homes::of_data(&journal, &journal.groups[0].services[0], &volumes);
         assert_eq!(homes[&1], home);
@@ -487,6 +480,18 @@ fn way_back_goes_to_the_volume_that_the_swarm_mounts() {
         assert!(super::homes::apart(&journal, member, &homes, &volumes).is_none());
         let other = [(1, if home == "m1" { "w1" } else { "m1" }.to_owned())].into();
         assert!(super::homes::apart(&journal, member, &other, &volumes).is_some());
+    }
+}
+
+#[test]
+fn host_that_has_joined_again_is_known_by_its_new_id() {
+    let mut journal = plan(&swarm()).0;
+    journal.hosts.entry("w1".into()).or_default().node = Some("old".into());
+    let node = |id, state| json!({"ID": id, "Description": {"Hostname": "w1"}, "Status": {"State": state}});
+    for (state, expected) in [("ready", "old"), ("down", "new")] {
+        let nodes: Vec<_> = read(json!([node("new", "ready"), node("old", state)]));
+        super::homes::follow_rejoined(&mut journal, &nodes);
+        assert_eq!(journal.hosts["w1"].node.as_deref(), Some(expected));
     }
 }
 
