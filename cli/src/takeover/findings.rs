@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::{Backup, OperationStatus, Service, Task, VolumeCopy};
+use model::api::{Backup, Node, OperationStatus, Service, Task, VolumeCopy, VolumeNodeState};
 use model::spec::{EndpointSpec, Mount, Role, ServiceSpec};
 use model::takeover;
 
 use super::journal::{InSwarm, Journal, Member};
-use super::snapshot::{Snapshot, data_nodes, is_started, live};
+use super::snapshot::{Snapshot, container_of, data_nodes, is_started, live};
 use super::steps::Direction;
 use super::{databases, homes, specs};
 
@@ -182,6 +182,34 @@ impl Findings {
                 );
                 self.lose("journal", member.name(), what);
             }
+        }
+    }
+
+    /// The cluster holds a task back from such a copy. The Swarm would start one on whatever is there.
+    pub fn unsound_copies(&mut self, copies: &[VolumeCopy]) {
+        for it in copies.iter().filter(|it| it.claimed && (it.vanished || it.in_doubt)) {
+            let what = format!(
+                "its data on {} has vanished or is in doubt, and the Swarm would start on whatever is there. `swarmctl status` says how to get it back",
+                it.node
+            );
+            self.lose("copy", &it.name, what);
+        }
+    }
+
+    /// Hosts that are up, but whose containers the new cluster cannot stop.
+    pub fn cut_off(&mut self, journal: &Journal, swarm: &Snapshot, nodes: &[Node], tasks: &[Task]) {
+        let has_tasks = |node: &Node| {
+            tasks.iter().any(|it| it.node_id == node.id && container_of(it).is_some())
+        };
+        let down = nodes.iter().filter(|it| it.status.state != "ready" && has_tasks(it));
+        for node in down.filter(|_| journal.returning().next().is_some()) {
+            let host = journal.hosts.iter().find(|it| it.1.node.as_ref() == Some(&node.id));
+            self.obstacles.extend(host.filter(|it| swarm.is_ready(it.0)).map(|(_, host)| {
+                format!(
+                    "{} is down in the new cluster, so its containers would not stop; see `swarmctl doctor` there",
+                    host.name
+                )
+            }));
         }
     }
 
@@ -365,7 +393,12 @@ pub fn idle<'a>(journal: &'a Journal, in_swarm: InSwarm, all: &[Service]) -> Vec
 
 /// The Swarm cannot tell the copies that moves and restores have left from current data.
 pub fn old_copies(copies: &[VolumeCopy]) -> String {
-    let old = copies.iter().filter(|it| it.superseded && !it.vanished);
+    let is_sound = |it: &VolumeCopy| {
+        !(it.forgotten || it.vanished || it.in_doubt) && it.node_state == VolumeNodeState::Ready
+    };
+    let is_replaced =
+        |old: &VolumeCopy| copies.iter().any(|it| it.name == old.name && is_sound(it));
+    let old = copies.iter().filter(|it| it.superseded && !it.vanished && is_replaced(it));
     match Vec::from_iter(old.map(|it| format!("{} on {}", it.name, it.node))).join(", ") {
         all if all.is_empty() => all,
         all => format!(

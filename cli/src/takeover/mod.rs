@@ -310,7 +310,8 @@ async fn review(
     found: &mut Findings,
 ) -> anyhow::Result<String> {
     // The cluster may be half formed, or half removed.
-    homes::follow_rejoined(journal, &cluster.get::<Vec<_>>("/nodes").await.unwrap_or_default());
+    let nodes: Vec<_> = cluster.get("/nodes").await.unwrap_or_default();
+    homes::follow_rejoined(journal, &nodes);
     if journal.progress.direction != Direction::Back {
         found.unplanned_tasks(journal, swarm);
     }
@@ -334,9 +335,9 @@ async fn review(
             let mut old_copies = String::new();
             match cluster.get::<Backup>("/backup").await {
                 Ok(backup) => {
-                    old_copies = findings::old_copies(
-                        &cluster.get::<ClusterVolumes>("/cluster-volumes").await?.volumes,
-                    );
+                    let copies = cluster.get::<ClusterVolumes>("/cluster-volumes").await?.volumes;
+                    old_copies = findings::old_copies(&copies);
+                    found.unsound_copies(&copies);
                     let path = crate::wait::operation::PATH;
                     found.moving_data(&cluster.get::<Vec<_>>(path).await?);
                     homes::refresh(journal, &backup.volumes);
@@ -346,6 +347,7 @@ async fn review(
                     found.unplaceable(journal, swarm, &backup);
                     let (services, tasks): (Vec<_>, Vec<_>) =
                         (cluster.get("/services").await?, cluster.get("/tasks").await?);
+                    found.cut_off(journal, swarm, &nodes, &tasks);
                     found.displaced_global(journal, swarm, &services, &tasks);
                     found.unstarted(journal, swarm, &services, &tasks);
                     found.revived(journal, swarm, &backup, &objects::secret_ids(cluster).await?);

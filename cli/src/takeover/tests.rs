@@ -496,6 +496,20 @@ fn host_that_has_joined_again_is_known_by_its_new_id() {
 }
 
 #[test]
+fn way_back_names_a_vanished_copy_and_keeps_the_old_one() {
+    use model::api::{VolumeCopy, VolumeNodeState::Ready};
+    for vanished in [true, false] {
+        let copy = VolumeCopy { name: "pg".into(), node_state: Ready, ..Default::default() };
+        let old = VolumeCopy { superseded: true, forgotten: true, ..copy.clone() };
+        let copies = [VolumeCopy { vanished, claimed: true, ..copy }, old];
+        let mut found = Findings::default();
+        found.unsound_copies(&copies);
+        assert_eq!(found.is_lost("copy", "pg"), vanished);
+        assert_eq!(super::findings::old_copies(&copies).is_empty(), vanished);
+    }
+}
+
+#[test]
 fn reader_that_would_follow_its_writer_to_another_copy_is_a_loss() {
     for (node, is_lost) in [("w1", false), ("m1", true)] {
         let mut swarm = swarm();

@@ -428,6 +428,7 @@ fn survey(state: &State, source: Source<'_>, parent: Option<u64>) -> Step<Survey
             Ok(DataPlan::Nothing) => {}
             Ok(DataPlan::Follow(_)) => found.under_way += 1,
             Ok(DataPlan::Restore(spec)) => {
+                let spec = *spec;
                 if let Some(problem) = guards::missing_disk(state, &spec, source.facts)? {
                     found.is_transient |= problem.is_transient;
                     found.problems.push(problem.message);

@@ -121,7 +121,7 @@ fn lost_data_is_restored_once_however_often_it_is_asked_for() {
     let mut world = restored(&saved, &[]);
     scan(&mut world, &[]);
     let Ok(DataPlan::Restore(spec)) = plan(&world, &saved) else { panic!("it is lost") };
-    world.client(VolumeChange::Begin(spec).into()).expect("begun");
+    world.client(VolumeChange::Begin(*spec).into()).expect("begun");
     assert_eq!(plan(&world, &saved), Ok(DataPlan::Follow(1)));
     finish_operation(&mut world);
     assert_eq!(plan(&world, &saved), Ok(DataPlan::Nothing));
@@ -157,10 +157,11 @@ fn lost_data_comes_from_the_snapshot_that_its_replica_had_gone_back_to() {
         let targets = requests::targets(&world.state, "db").expect("a target");
         let taken =
             recovery::plan(&world.state, &saved, &targets[0], &all).ok().map(|it| match it {
-                DataPlan::Restore(model::object::OperationSpec {
-                    kind: OperationKind::Restore { snapshot, .. },
-                    ..
-                }) => snapshot,
+                DataPlan::Restore(ref spec)
+                    if let OperationKind::Restore { snapshot, .. } = &spec.kind =>
+                {
+                    snapshot.clone()
+                }
                 other => panic!("{other:?}"),
             });
         assert_eq!(taken.as_deref(), expected, "{id} at {at}");
@@ -216,7 +217,7 @@ fn own_volume_is_restored_beside_a_shared_one_that_another_service_has_saved_lat
         let plan = recovery::plan(&world.state, &saved, &targets[0], &all);
         let Ok(DataPlan::Restore(spec)) = plan else { panic!("{plan:?}") };
         assert_eq!(json!(spec.volumes), json!([volume]));
-        world.client(VolumeChange::Begin(spec.clone()).into()).expect("begun");
+        world.client(VolumeChange::Begin(*spec.clone()).into()).expect("begun");
         spec.node
     });
     assert_eq!(first, second);
@@ -305,7 +306,7 @@ fn volume_that_stands_for_a_directory_comes_back_with_it() {
     let mut world = restored(&saved, &[]);
     scan(&mut world, &[]);
     let Ok(DataPlan::Restore(spec)) = plan(&world, &saved) else { panic!("it is lost") };
-    world.client(VolumeChange::Begin(spec).into()).expect("begun");
+    world.client(VolumeChange::Begin(*spec).into()).expect("begun");
     finish_operation(&mut world);
     scan(&mut world, &[SHOP]);
     assert_eq!(world.running("db"), "1 running w1");
@@ -497,7 +498,7 @@ fn copy_of_a_host_that_joins_after_the_restore_is_named() {
     scan(&mut world, &[]);
     let Ok(DataPlan::Restore(spec)) = plan(&world, &saved) else { panic!("it is lost") };
     let (target, other) = if spec.node == world.node("w1") { ("w1", "w2") } else { ("w2", "w1") };
-    world.client(VolumeChange::Begin(spec).into()).expect("begun");
+    world.client(VolumeChange::Begin(*spec).into()).expect("begun");
     finish_operation(&mut world);
     scan(&mut world, &[(target, "data", Data), (other, "data", Data)]);
     assert!(plan(&world, &saved).is_err_and(|it| it.contains("may have newer data")));
@@ -570,7 +571,7 @@ fn inner_directory_follows_the_outer_one_and_does_not_pass_with_its_older_snapsh
         recovery::plan(&world.state, saved, &targets[0], &[snapshot(), own])
     };
     let spec_of = |plan: Result<DataPlan, String>| match plan {
-        Ok(DataPlan::Restore(spec)) => spec,
+        Ok(DataPlan::Restore(spec)) => *spec,
         other => panic!("{other:?}"),
     };
     for host in ["gone", "w1"] {

@@ -493,3 +493,30 @@ fn restore_before_the_first_start_goes_to_the_inner_directory_and_keeps_its_file
         }
     }
 }
+
+#[test]
+fn second_restore_after_a_loss_leaves_the_shared_volume_whole() {
+    for (id, from) in [("", ""), ("abc", ""), ("", "old")] {
+        let mut world = cluster();
+        let labels = world.state.service_named("db").expect("db").spec.labels.clone();
+        world.update("reader", |spec| spec.labels = labels);
+        world.silence("w1");
+        world.advance(Millis::from_secs(60));
+        let restore = |world: &TestCluster, name, saved: &[&str], request| {
+            let volumes = saved.iter().map(|it| ((*it).to_owned(), String::new())).collect();
+            let mount_points =
+                saved.iter().map(|it| ((*it).to_owned(), format!("/{it}"))).collect();
+            let snapshot = BackupSnapshot { volumes, mount_points, ..Default::default() };
+            let targets = requests::targets(&world.state, name).expect("a target");
+            restores::to_restore(&world.state, targets.first(), "vault", &snapshot, &request)
+                .expect("a node")
+        };
+        begin(&mut world, |it| restore(it, "reader", &["wal"], Default::default()));
+        run_until(&mut world, Done);
+        world.advance(Millis::from_secs(30));
+        let request =
+            VolumeRestoreRequest { snapshot: id.into(), from: from.into(), ..Default::default() };
+        let spec = restore(&world, "db", &["data", "wal"], request);
+        assert_eq!((spec.node, json!(spec.volumes)), (last(&world).spec.node, json!(["data"])));
+    }
+}

@@ -45,7 +45,7 @@ pub enum DataPlan {
     Nothing,
     /// The restore of this number is under way.
     Follow(u64),
-    Restore(OperationSpec),
+    Restore(Box<OperationSpec>),
 }
 
 /// Decides on one replica. `snapshots` are those of its repository.
@@ -173,7 +173,7 @@ pub fn plan(
     let from = Some(snapshot.subject.clone()).filter(|it| *it != replica.to_string() || is_renamed);
     let request = VolumeRestoreRequest { from: from.unwrap_or_default(), ..Default::default() };
     to_restore_among(state, target, &target.policy.repository, snapshot, &request, is_blank)
-        .map(DataPlan::Restore)
+        .map(|it| DataPlan::Restore(it.into()))
         .map_err(|why| {
             // The service may have gone back to volumes that only an earlier snapshot has.
             let fitting = snapshots.iter().filter(|it| {

@@ -41,6 +41,7 @@ pub fn to_restore(
 ) -> Result<OperationSpec, Refusal> {
     let spec = plan(state, target, repository, snapshot, request)?;
     let Some(target) = target.filter(|_| request.rehearsal.is_none()) else { return Ok(spec) };
+    sharing::check_single_copy(state, target, &spec)?;
     if !request.force {
         sharing::check_other_stacks(state, target, &spec)?;
     }
@@ -84,7 +85,7 @@ fn plan(
         )));
     }
     let lost = target.filter(|it| it.node.is_none_or(|node| !is_ready(state, node)));
-    let mut request = request.clone();
+    let (wished, mut request) = (request.node.clone(), request.clone());
     if let Some(target) = lost.filter(|_| request.node.is_empty() && request.rehearsal.is_none()) {
         let node =
             node_of_outer_directory(state, target)?.or_else(|| node_of_partner(state, target));
@@ -92,19 +93,22 @@ fn plan(
     }
     let request = &request;
     let guarded = target.filter(|_| request.snapshot.is_empty() && request.rehearsal.is_none());
+    // Even a chosen snapshot must not make a second copy of what another service has restored.
+    let part = target.filter(|_| request.rehearsal.is_none()).and_then(|it| lost_part(state, it));
+    let part =
+        part.filter(|(rest, beside)| guarded.is_some() && is_own || rest.node != Some(*beside));
     if let Some(target) = guarded {
-        check_old_copies(state, target, snapshot).map_err(Refusal::Conflict)?;
-    }
-    if let Some(target) = guarded.filter(|_| is_own) {
-        check_rivals(state, target)?;
-        let part = lost_part(state, target);
-        check_other_writers(state, part.as_ref().map_or(target, |it| &it.0), snapshot)?;
-        if let Some((rest, beside)) = part {
-            let node =
-                if request.node.is_empty() { beside.to_string() } else { request.node.clone() };
-            let request = VolumeRestoreRequest { node, ..request.clone() };
-            return to_restore_among(state, &rest, repository, snapshot, &request, |_| true);
+        let rest = part.as_ref().map_or(target, |it| &it.0);
+        check_old_copies(state, rest, snapshot).map_err(Refusal::Conflict)?;
+        if is_own {
+            check_rivals(state, target)?;
+            check_other_writers(state, rest, snapshot)?;
         }
+    }
+    if let Some((rest, beside)) = part {
+        let node = if wished.is_empty() { beside.to_string() } else { wished };
+        let request = VolumeRestoreRequest { node, ..request.clone() };
+        return to_restore_among(state, &rest, repository, snapshot, &request, |_| true);
     }
     match target {
         Some(target) if request.from.is_empty() && has_new_names(state, target, snapshot) => {

@@ -66,6 +66,27 @@ pub(super) fn check_inner(state: &State, spec: &OperationSpec) -> Result<(), Ref
     )))
 }
 
+/// Services that share a volume would each go on with a copy of their own.
+pub(super) fn check_single_copy(
+    state: &State,
+    target: &BackupTarget<'_>,
+    spec: &OperationSpec,
+) -> Result<(), Refusal> {
+    let mut copies = spec.volumes.iter().flat_map(|it| state.volumes_named(it));
+    let shared = copies.find(|it| {
+        it.is_owned_by(&target.replica)
+            && super::is_at_hand(state, it)
+            && spec.nodes().all(|node| node != it.node)
+            && it.writers().any(|it| it.service != target.replica.service)
+    });
+    shared.map_or(Ok(()), |it| {
+        Err(Refusal::Conflict(format!(
+            "{} shares {} on {} with other services, and this would make a second copy. Move the data of {0} there, or use --into NAME",
+            target.replica, it.name, it.hostname
+        )))
+    })
+}
+
 /// Production and staging share a volume if their common file gives it a `name:`.
 pub(super) fn check_other_stacks(
     state: &State,
