@@ -13,6 +13,7 @@ pub(crate) use guards::{check_old_copies, is_at_hand};
 use guards::{check_other_writers, check_rivals, is_lost};
 use model::NodeId;
 use model::api::{BackupSnapshot, VolumeRestoreRequest};
+use model::automation::BackupMode;
 use model::object::{Node, OperationKind, OperationSpec, Replica, Slot, Volume};
 use model::storage::VolumeName;
 pub(crate) use sharing::first_node;
@@ -45,7 +46,10 @@ pub fn to_restore(
     if !request.force {
         sharing::check_other_stacks(state, target, &spec)?;
     }
-    if request.snapshot.is_empty() && !request.from.is_empty() {
+    // A dump or a stopped copy of its own is better than another service's later one.
+    if request.snapshot.is_empty()
+        && (!request.from.is_empty() || target.policy.mode == BackupMode::Live)
+    {
         sharing::check_filled(state, target, &spec, snapshot)?;
     }
     Ok(spec)

@@ -107,7 +107,7 @@ pub(super) fn check_other_stacks(
     Ok(())
 }
 
-/// Services that share data fill it from their counterparts, one after the other.
+/// Services that share data, or nest it, restore it one after the other.
 pub(super) fn check_filled(
     state: &State,
     target: &BackupTarget<'_>,
@@ -121,8 +121,13 @@ pub(super) fn check_filled(
         let restored = other.data_record(state).and_then(|it| it.restored.as_ref());
         let later = restored.filter(|it| it.made > Some(snapshot.time.0));
         if let Some(name) = later.and_then(|it| it.volumes.iter().find(|it| holds(it))) {
+            let lost = spec.volumes.iter().filter_map(|it| state.volume(it, spec.source?));
+            let keep =
+                String::from_iter(lost.filter(|it| name.contains(&it.name)).map(|it| {
+                    format!(" To go on with that: {}.", advice::forget_command(state, it))
+                }));
             return Err(Refusal::Conflict(format!(
-                "{} has filled {name} from a later snapshot. To replace that data all the same, add `--snapshot latest`; where both use the same volume, then repeat the restore of {0}",
+                "{} has filled {name} from a later snapshot.{keep} To replace that data all the same, add `--snapshot latest`; where both use the same volume, then repeat the command that has restored {0}",
                 other.replica
             )));
         }
