@@ -63,6 +63,7 @@ pub fn drop_file_ids(spec: &mut ServiceSpec) {
     }
 }
 
+/// A mount's source with that slot filled in. Other placeholders stay.
 pub fn for_slot(source: &str, slot: u64) -> String {
     source.replace("{{.Task.Slot}}", &slot.to_string())
 }
